@@ -6,8 +6,8 @@ use std::{path::Path, time::Duration};
 
 const SOON: Duration = Duration::from_secs(30);
 /// The feature levels of the shipped program and of the next one.
-const NOW: u64 = 10;
-const NEXT: u64 = 11;
+const NOW: u64 = 11;
+const NEXT: u64 = 12;
 
 /// Stops a master as a service manager does, or kills it, and starts it with another program.
 fn replace(cluster: &mut Cluster, id: u64, program: &Path, kill: bool) {

@@ -84,7 +84,7 @@ pub const PREEMPTION_LEVEL: u32 = 9;
 pub const V2_LEVEL: u32 = 10;
 
 /// The newest feature level that shipped programs know.
-pub const SHIPPED_LEVEL: u32 = V2_LEVEL;
+pub const SHIPPED_LEVEL: u32 = 11;
 
 /// The newest feature level that this program knows.
 #[cfg(not(feature = "next-format"))]

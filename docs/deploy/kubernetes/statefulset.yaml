@@ -50,7 +50,7 @@ spec:
       containers:
         - name: master
           # No image is published: name your own.
-          image: registry.example/quorate:0.4.0
+          image: registry.example/quorate:0.5.0
           args:
             - server
             - --kubernetes-pod=$(POD)

@@ -32,14 +32,26 @@ use tonic::{Request, Response, Status};
 /// The kind of file that a client gets.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Format {
-    Own,
-    /// The same for a caller that may be too old to check it, and would then keep no file. It has no label, and is not recorded.
-    Unconfirmed,
+    /// For a caller that can check files up to this feature level.
+    Own {
+        reads_level: u32,
+    },
     /// Without a label, because the padding for etcd's tools is to follow.
     Bare,
     /// Of this master's state as it is.
     Stale,
     Etcd,
+}
+
+impl Format {
+    /// Whether a backup of this feature level counts as made. A caller that is too old to check the file does not keep it.
+    pub(super) fn counts_at(self, level: u32) -> bool {
+        match self {
+            Self::Own { reads_level } => reads_level >= level,
+            Self::Bare | Self::Etcd => true,
+            Self::Stale => false,
+        }
+    }
 }
 
 /// The next bytes of a file.
@@ -83,11 +95,11 @@ pub(super) async fn start_as(api: &Api, format: Format) -> Result<BoxStream<Part
     }
 
     // Programs of lower levels refuse a label, and must be able to restore the current backups of their level.
-    let is_recent = snapshot.state.feature_level() >= V2_LEVEL;
-    let has_label = is_stale || (is_recent && matches!(format, Format::Own));
+    let level = snapshot.state.feature_level();
+    let is_recent = level >= V2_LEVEL;
+    let has_label = is_stale || (is_recent && matches!(format, Format::Own { reads_level: V2_LEVEL.. }));
     let label = has_label.then(|| BackupLabel { wall_ms: rt::wall_ms(), is_stale });
-    let recorder =
-        (is_recent && !matches!(format, Format::Stale | Format::Unconfirmed)).then(|| api.as_master());
+    let recorder = (is_recent && format.counts_at(level)).then(|| api.as_master());
 
     let me = api.node.identity();
     let identity = Identity::new(me.cluster, me.node, me.storage);
@@ -97,7 +109,7 @@ pub(super) async fn start_as(api: &Api, format: Format) -> Result<BoxStream<Part
     let send = async move {
         let header = SnapshotHeader { identity, at: snapshot.at };
         let is_whole = match format {
-            Format::Own | Format::Unconfirmed | Format::Bare | Format::Stale => {
+            Format::Own { .. } | Format::Bare | Format::Stale => {
                 upload.send_own(header, &snapshot.state, label).await
             }
             Format::Etcd => upload.send_as_etcd(header, &snapshot.state).await,

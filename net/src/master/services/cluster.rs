@@ -40,11 +40,10 @@ impl pb::discovery_server::Discovery for Api {
 
 /// A backup counts as made only if its caller can check it, and so will keep it.
 fn backup_format(headers: &MetadataMap) -> Result<backup::Format, Status> {
-    let Some(value) = headers.get(READS_LEVEL) else { return Ok(backup::Format::Unconfirmed) };
+    let Some(value) = headers.get(READS_LEVEL) else { return Ok(backup::Format::Own { reads_level: 0 }) };
 
     match value.to_str().ok().and_then(|text| text.parse::<u32>().ok()) {
-        Some(V2_LEVEL..) => Ok(backup::Format::Own),
-        Some(_) => Ok(backup::Format::Unconfirmed),
+        Some(reads_level) => Ok(backup::Format::Own { reads_level }),
         None => Err(Status::invalid_argument(format!(
             "the header {READS_LEVEL} is {value:?}: it must be a feature level, such as {V2_LEVEL}"
         ))),
@@ -63,9 +62,12 @@ mod tests {
             backup_format(&headers)
         };
 
-        assert!(matches!(backup_format(&MetadataMap::new()), Ok(backup::Format::Unconfirmed)));
-        assert!(matches!(with_level("9"), Ok(backup::Format::Unconfirmed)));
-        assert!(matches!(with_level("10"), Ok(backup::Format::Own)));
+        assert!(!backup_format(&MetadataMap::new()).unwrap().counts_at(10));
+        for (named, level, counts) in
+            [("9", 10, false), ("10", 10, true), ("10", 11, false), ("11", 10, true)]
+        {
+            assert_eq!(with_level(named).unwrap().counts_at(level), counts, "{named} at {level}");
+        }
         assert!(with_level("ten").is_err_and(|refusal| refusal.message().contains(r#"is "ten""#)));
     }
 }

@@ -17,10 +17,10 @@ use std::{
 };
 
 /// The newest feature level that was released.
-const RELEASED_LEVEL: u32 = 9;
+const RELEASED_LEVEL: u32 = 10;
 
 /// The commands and requests of each workload, which the logs must apply without a refusal.
-const WORKLOADS: [(&str, &str); 10] = [
+const WORKLOADS: [(&str, &str); 11] = [
     ("sessions", "OpenSession CloseSession ExpireLeases"),
     ("keys", "Put Delete CompareAndSet"),
     ("etcd's API and elections", "Keys ExpireKeyLeases CompactKeys"),
@@ -36,6 +36,10 @@ const WORKLOADS: [(&str, &str); 10] = [
     ),
     ("a migration", "ChangeSources RegisterWorker WorkerHeartbeat LeaveWorker"),
     ("users", "Users"),
+    (
+        "quorate.v2",
+        "v2.ApplyJob v2.KnowExecutor v2.Skip v2.Catalog v2.PublishTicks v2.TendCatalog v2.PlaceSegments v2.PutBatch",
+    ),
     (
         "operations",
         "FoundMembers ChangeMembers KnowMember LeaveJoint HoldLevel SetLevel RaiseAlarm DisarmAlarm",

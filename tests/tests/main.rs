@@ -24,6 +24,10 @@ mod refusals;
 #[allow(warnings, clippy::all, clippy::restriction, reason = "it is never edited, whatever later lints say")]
 #[path = "../released/program_0_3_0.rs"]
 mod released_0_3_0;
+#[rustfmt::skip]
+#[allow(warnings, clippy::all, clippy::restriction, reason = "it is never edited, whatever later lints say")]
+#[path = "../released/program_0_4_0.rs"]
+mod released_0_4_0;
 mod storage;
 mod tapes;
 mod ticks;

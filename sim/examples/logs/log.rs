@@ -1,6 +1,6 @@
 //! A committed log with what each entry has led to, as one version of the core writes it and a later one checks it.
 
-#[path = "../version/entries.rs"]
+#[path = "entries.rs"]
 mod entries;
 
 pub(crate) use entries::{AnyCommand, kind_of};

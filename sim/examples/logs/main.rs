@@ -1,11 +1,8 @@
 //! Writes the committed logs of seeds, with the state's hash and the answer at each index. Built from the sources of a release, it
 //! records how that release decides; `sim/tests/released.rs` holds today's core against the files.
-//!
-//! It is also built in the sources of the last release (`cargo xtask replay`), so what is newer is in `../version`.
 
 mod choose;
 mod log;
-#[path = "../version/runs.rs"]
 mod runs;
 
 use anyhow::{Context as _, ensure};

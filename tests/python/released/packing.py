@@ -8,10 +8,11 @@ from members import run
 from programs import ROOT
 
 ARCHIVES = ROOT / "tests/released"
-# The archives that make_level.py, make_takeover.py and make_load.py wrote.
+# The archives that make_level.py, make_takeover.py, make_load.py and make_outputs.py wrote.
 LEVELS = ["level-10"]
-TAKEOVERS = ["takeover-0.3.0"]
-LOADS = ["load-0.3.0"]
+TAKEOVERS = ["takeover-0.3.0", "takeover-0.4.0"]
+LOADS = ["load-0.3.0", "load-0.4.0"]
+OUTPUTS = ["outputs-0.4.0"]
 
 # A data directory knows the addresses of its master and of the databases, so all archives have these.
 CLIENT_PORT = 27701

@@ -5,7 +5,7 @@ import time
 
 import pytest
 from archive import ENDPOINT, MEMBERS, Archive, eventually, missing
-from packing import ARCHIVES, LEVELS, LOADS, TAKEOVERS
+from packing import ARCHIVES, LEVELS, LOADS, OUTPUTS, TAKEOVERS
 
 # The archives that tests/released/make wrote.
 MADE = range(1, 7)
@@ -27,7 +27,8 @@ LEVEL_7 = {
     "task": "task status",
 }
 LEVEL_9 = LEVEL_7 | {f"job-{job}": f"job show {job}" for job in ("api", "boxed", "each", "overdue")}
-COMMANDS = {"level-7": LEVEL_7, "level-9": LEVEL_9}
+LEVEL_10 = LEVEL_9 | {f"job-{job}": f"job show {job}" for job in ("none", "stays")}
+COMMANDS = {"level-7": LEVEL_7, "level-9": LEVEL_9, "level-10-0.4.0": LEVEL_10}
 # What these archives have besides.
 STORED = {"master-1", "saved.snapshot", "shared-dir"}
 # The keys that tell where the job `api` of level 9 listens.
@@ -35,13 +36,15 @@ PUBLISHED = ["/_services/api/admin/0", "/_services/api/http/0", "proxy/api/0"]
 # How many numbers a large value of level 9 has.
 COUNTED = 901
 # These say where things run, and a restored cluster has lost all executors and workers.
-PLACEMENTS = {"job", "job-web", "job-web-events", "job-api", "job-boxed", "job-each", "source", "task"}
+PLACEMENTS = {"job", "job-web", "job-web-events", "job-api", "job-boxed", "job-each", "job-stays", "source", "task"}
+# The fields of a job that follow from where its tasks run.
+OF_TASKS = {"counts", "health", "healthy_tasks"}
 
-only_level_9 = pytest.mark.parametrize("archive", ["level-9"], indirect=True)
+with_value_files = pytest.mark.parametrize("archive", ["level-9", "level-10-0.4.0"], indirect=True)
 
 
 def test_each_archive_has_its_tests():
-    tested = {*(f"level-{level}" for level in MADE), *COMMANDS, *LEVELS, *TAKEOVERS, *LOADS}
+    tested = {*(f"level-{level}" for level in MADE), *COMMANDS, *LEVELS, *TAKEOVERS, *LOADS, *OUTPUTS}
     assert {file.name for file in ARCHIVES.glob("*.tar.xz")} == {f"{name}.tar.xz" for name in tested}
 
 
@@ -65,12 +68,20 @@ def archive(request):
 
         # It moves with every entry of the log.
         del archive.said["config"]["position"]
+        archive.said = without_usage(archive.said)
         yield archive
+
+
+def without_usage(said):
+    """Usage is measured live, and is not stored."""
+    if isinstance(said, dict):
+        return {name: without_usage(value) for name, value in said.items() if name != "usage"}
+    return [without_usage(item) for item in said] if isinstance(said, list) else said
 
 
 def printed(archive, name):
     """What the command of this file prints now, without what the calendar has added to the schedule since."""
-    found = archive.ask(*LEVEL_9[name].split())
+    found = archive.ask(*LEVEL_10[name].split())
     if name != "job":
         return found
 
@@ -121,7 +132,7 @@ def test_it_is_restored_from_its_snapshot(archive):
         assert missing(archive.said[name], printed(archive, name)) is None, name
 
     for name, listed, placement in [
-        ("job", "jobs", {"counts"}),
+        ("job", "jobs", OF_TASKS),
         ("source", "sources", {"epoch", "worker", "waiting"}),
         ("task", "subtasks", {"position", "stage", "unit", "worker", "waiting"}),
     ]:
@@ -130,7 +141,7 @@ def test_it_is_restored_from_its_snapshot(archive):
 
     for name in (archive.said.keys() & PLACEMENTS) - {"job", "job-web-events", "source", "task"}:
         job = archive.said[name]
-        kept = {key: job[key] for key in job.keys() - {"counts", "endpoints", "task_list", "waiting"}}
+        kept = {key: job[key] for key in job.keys() - {*OF_TASKS, "endpoints", "task_list", "waiting"}}
         assert missing(kept, printed(archive, name)) is None, name
 
 
@@ -165,7 +176,9 @@ def assert_keeps_the_options_of_level_9(archive):
     assert [archive.ask("kv", "get", key)["value"] for key in PUBLISHED] == ["127.0.0.1:9100", http, http]
 
     (waiting,) = archive.ask("job", "show", "boxed")["waiting"]
-    assert waiting["reason"] == "no executor fits: no containers (new)"
+    # The old executor stays registered for a task that may run on there.
+    executors = "one and 1 more" if "job-stays" in archive.said else "new"
+    assert waiting["reason"] == f"no executor fits: no containers ({executors})"
 
     run = archive.ask("job", "run", "overdue")["id"]
     eventually("the end of its run", lambda: archive.ask("job", "show", run)["state"] == "failed")
@@ -212,7 +225,7 @@ def assert_has_old_values(archive):
         assert value == ",".join(str(revision - first + 1 + step) for step in range(COUNTED)), revision
 
 
-@only_level_9
+@with_value_files
 @pytest.mark.parametrize("snapshots", [2, 1])
 def test_its_value_files_are_read_through_either_snapshot(archive, snapshots):
     _, newer = sorted((archive.place / "master-1").glob("snapshot-*"))
@@ -224,7 +237,7 @@ def test_its_value_files_are_read_through_either_snapshot(archive, snapshots):
     assert_has_old_values(archive)
 
 
-@only_level_9
+@with_value_files
 def test_its_saved_snapshot_has_the_old_values(archive):
     place = ("--node", "1", "--members", MEMBERS, "--data-dir", archive.place / "restored")
     archive.run("snapshot", "restore", archive.place / "saved.snapshot", *place)

@@ -9,7 +9,7 @@ from programs import PROGRAM, RELEASED, RELEASED_SOURCES, ROOT, TOOLS
 pytestmark = pytest.mark.stage("interfaces")
 
 # The feature level of the last release.
-RELEASED_LEVEL = 9
+RELEASED_LEVEL = 10
 
 
 def help_of(program, command):

@@ -14,7 +14,7 @@ use std::{
 /// The commit of the last release.
 macro_rules! released_commit {
     () => {
-        "5b7378e"
+        "7da0ec59"
     };
 }
 

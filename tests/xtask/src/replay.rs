@@ -3,16 +3,13 @@
 use crate::{
     builds::{self, LAST_RELEASE, extract},
     checks::seeds,
-    shell::{Outcome, Run as _, cargo, empty_directory, root, target, words},
+    shell::{Outcome, Run as _, cargo, empty_directory, target, words},
 };
 use std::{path::PathBuf, time::SystemTime};
 
-/// Lets the simulator of the last release hand out its committed logs. It changes nothing that decides.
-const PATCH: &str = "tests/released/committed-logs.patch";
-/// The program that writes the logs, in both checkouts.
-const WRITER: &str = "sim/examples/logs";
 /// How the seeds are shared, in percent: most run as they are generated, and some at the levels that generated plans leave out.
-const LEVELS: [(&str, u64); 4] = [("", 55), ("--level 8", 20), ("--level 7", 20), ("--level 2", 5)];
+const LEVELS: [(&str, u64); 5] =
+    [("", 55), ("--level 9", 15), ("--level 8", 15), ("--level 7", 10), ("--level 2", 5)];
 
 pub(crate) fn fresh_logs() -> Outcome {
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
@@ -41,14 +38,6 @@ pub(crate) fn fresh_logs() -> Outcome {
 fn build_writer() -> Outcome<PathBuf> {
     let folder = target("replay").join(LAST_RELEASE);
     let sources = extract(LAST_RELEASE, &folder)?;
-
-    // Inside a repository, git would apply the patch relative to that.
-    words("git", "apply")
-        .arg(root().join(PATCH))
-        .env("GIT_CEILING_DIRECTORIES", &folder)
-        .current_dir(&sources)
-        .run()?;
-    words("cp", "--recursive --preserve=timestamps").arg(WRITER).arg(sources.join("sim/examples")).run()?;
 
     cargo("build --locked --profile seeds --package quorate-sim --example logs")
         .env("CARGO_TARGET_DIR", &folder)

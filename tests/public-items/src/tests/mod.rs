@@ -4,9 +4,13 @@ use crate::{files::Files, list::List, read, rules, workspace};
 use std::fs;
 
 /// The list of the last release.
-const LIST: &str = "tests/released/items-0.3.0.txt";
+const LIST: &str = "tests/released/items-0.4.0.txt";
 /// What a release leaves behind is never edited. These are the checksums of its files.
-const FROZEN: [(&str, u32); 2] = [(LIST, 0x882ef8d3), ("tests/released/program_0_3_0.rs", 0x81b3e8b4)];
+const FROZEN: [(&str, u32); 3] = [
+    (LIST, 0xaf82f1f9),
+    ("tests/released/program_0_3_0.rs", 0x81b3e8b4),
+    ("tests/released/program_0_4_0.rs", 0x956cf30c),
+];
 
 fn file(path: &str) -> String {
     fs::read_to_string(workspace::root().join(path)).unwrap_or_else(|error| panic!("{path}: {error}"))

@@ -14,7 +14,7 @@ use descriptions::{Descriptions, LIBRARIES};
 use std::fs;
 
 /// Only these may have lines in [`BREAKS`]. The README beside that file says why the first release is not among them.
-const OLDER_RELEASES: [&str; 1] = ["9e87a1a"];
+const OLDER_RELEASES: [&str; 2] = ["5b7378e", "9e87a1a"];
 /// The breaks that releases have shipped.
 const BREAKS: &str = "tests/released/breaks.txt";
 

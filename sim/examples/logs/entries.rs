@@ -1,6 +1,4 @@
-//! How this version of the core reads and applies an entry.
-//!
-//! The example `logs` is also built in the sources of the last release. Those keep their own files of this folder.
+//! Reads and applies an entry.
 
 use super::variant_of;
 use bytes::Bytes;

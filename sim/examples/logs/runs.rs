@@ -1,4 +1,4 @@
-//! How this version of the simulator runs a seed. See `entries.rs` for why this is not in the folder of the example.
+//! Runs a seed, and keeps its committed logs.
 
 use quorate_sim::{
     plan::{Limits, Plan},

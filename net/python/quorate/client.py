@@ -13,6 +13,7 @@ from typing import Self, TypeVar
 from . import limits
 from .endpoint import Endpoint, Failed
 from .errors import Code, Error, Refused, Unavailable
+from .forks import PerProcess, current_process
 from .messages import Message
 from .schema import Schema
 from .session import Session
@@ -36,8 +37,17 @@ USUAL = Patience()
 FAREWELL = Patience(limits.FAREWELL_SECONDS, limits.FAREWELL_SECONDS)
 
 
+class _SessionSlot:
+    def __init__(self) -> None:
+        self.session: Session | None = None
+        self.opening = threading.Lock()
+
+
 class Client:
-    """The masters of one cluster. Threads may share it. It connects at its first call."""
+    """The masters of one cluster. It connects at its first call.
+
+    Threads may share it. In the child of a fork, it opens a session and connections of its own.
+    """
 
     def __init__(
         self,
@@ -56,8 +66,7 @@ class Client:
         self._endpoints = [Endpoint(address.strip(), tls, login) for address in addresses]
         self._current = 0
         self._schema: Schema | None = None
-        self._session: Session | None = None
-        self._opening = threading.Lock()
+        self._slot = PerProcess(_SessionSlot)
 
     def call(self, route: str, patience: Patience | None = None, /, **request: object) -> Message:
         """Calls a route such as "v1/jobs/get" until a leader answers. A change is applied at most once."""
@@ -90,6 +99,7 @@ class Client:
 
         # Each round yields a reply, or else ends the watch when the patience is used up.
         while True:
+            reader = current_process()
             try:
                 for line in self._anywhere(begin, patience):
                     reply = schema.decode(route, line)["result"]
@@ -97,12 +107,17 @@ class Client:
                         request.pop("from_now", None)
                         request["after"] = reply["position"]
                     yield reply
+
+                    # The child of a fork would take lines away from its parent, so it opens a stream of its own.
+                    if reader != current_process():
+                        break
             except Failed as failure:
                 log.info("%s goes on at another master: %s", route, failure)
 
     def close(self) -> None:
-        if session := self._session:
-            self._session = None
+        slot = self._slot.get()
+        if session := slot.session:
+            slot.session = None
             try:
                 self.call("v1/sessions/close", FAREWELL, session=session.id)
             except Error as error:
@@ -142,11 +157,12 @@ class Client:
         raise Refused(Code.SESSION_EXPIRED, f"{limits.SESSIONS_PER_CHANGE} sessions in a row have ended")
 
     def _session_after(self, ended: Session | None, patience: Patience) -> Session:
-        with self._opening:
-            if self._session is None or self._session is ended or not self._session.is_fresh():
+        slot = self._slot.get()
+        with slot.opening:
+            if slot.session is None or slot.session is ended or not slot.session.is_fresh():
                 opened = self.call("v1/sessions/open", patience, ttl_ms=round(limits.SESSION_SECONDS * 1000))
-                self._session = Session(opened["session"])
-            return self._session
+                slot.session = Session(opened["session"])
+            return slot.session
 
     def _anywhere(self, attempt: Callable[[Endpoint, float], T], patience: Patience, is_change: bool = False) -> T:
         """Tries the masters in turn, from the one that has answered last. Each passes a request on to the leader."""

@@ -10,6 +10,7 @@ from collections.abc import Iterator
 
 from . import limits
 from .errors import Code, Refused
+from .forks import PerProcess, current_process
 from .messages import Message
 
 # The gRPC codes of errors that have no `reason`: the request has not got as far as the cluster.
@@ -33,6 +34,17 @@ class Failed(Exception):
         self.sent = sent
 
 
+class _Pool:
+    def __init__(self) -> None:
+        self.lock = threading.Lock()
+        self.idle: list[http.client.HTTPConnection] = []
+
+    def close_idle(self) -> None:
+        """This sends nothing, even with TLS, so a connection stays usable for a parent that also has it."""
+        while self.idle:
+            self.idle.pop().close()
+
+
 class Endpoint:
     def __init__(self, address: str, tls: ssl.SSLContext | None, login: tuple[str, str] | None) -> None:
         host, _, port = address.rpartition(":")
@@ -45,8 +57,7 @@ class Endpoint:
         if login:
             self._headers["Authorization"] = f"Basic {_base64(':'.join(login).encode())}"
 
-        self._lock = threading.Lock()
-        self._idle: list[http.client.HTTPConnection] = []
+        self._pool = PerProcess(_Pool, _Pool.close_idle)
 
     def ask(self, route: str, request: Message | None, seconds: float) -> Message:
         """Without a request, it gets a page."""
@@ -66,13 +77,14 @@ class Endpoint:
             raise Failed("the stream has ended", sent=True)
 
     def close(self) -> None:
-        with self._lock:
-            while self._idle:
-                self._idle.pop().close()
+        pool = self._pool.get()
+        with pool.lock:
+            pool.close_idle()
 
     @contextlib.contextmanager
     def _response(self, route: str, request: Message | None, seconds: float) -> Iterator[http.client.HTTPResponse]:
         body = None if request is None else json.dumps(request, default=_base64).encode()
+        process = current_process()
         connection = self._connection(seconds)
         response = None
 
@@ -89,12 +101,13 @@ class Endpoint:
             self.close()
             raise Failed(repr(error), sent=True) from error
         finally:
-            self._put_back(connection, response)
+            self._put_back(connection, response if process == current_process() else None)
 
     def _connection(self, seconds: float) -> http.client.HTTPConnection:
-        with self._lock:
-            if self._idle:
-                return self._idle.pop()
+        pool = self._pool.get()
+        with pool.lock:
+            if pool.idle:
+                return pool.idle.pop()
 
         timeout = min(seconds, limits.CONNECT_SECONDS)
         connection = (
@@ -113,9 +126,10 @@ class Endpoint:
         # What is left of an answer would be taken for the next one.
         is_read = response is not None and response.isclosed() and not response.will_close
 
-        with self._lock:
-            if is_read and len(self._idle) < limits.IDLE_CONNECTIONS:
-                self._idle.append(connection)
+        pool = self._pool.get()
+        with pool.lock:
+            if is_read and len(pool.idle) < limits.IDLE_CONNECTIONS:
+                pool.idle.append(connection)
             else:
                 connection.close()
 

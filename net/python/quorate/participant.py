@@ -3,11 +3,12 @@
 import enum
 import time
 from collections.abc import Sequence
-from typing import Self, cast
+from typing import NoReturn, Self, cast
 
 from . import limits
 from .client import FAREWELL, Client, Patience, log
 from .errors import Error, LeaseLost
+from .forks import current_process
 from .messages import ChannelProgress, HeartbeatReply
 
 
@@ -17,7 +18,26 @@ class Role(enum.StrEnum):
     QUERY_NODE = "PARTICIPANT_ROLE_QUERY_NODE"
 
 
-class Participant:
+class ProcessBound:
+    """A lease covers the memory of one process, so neither a child nor a copy may rely on it, renew it or end it."""
+
+    id: int
+
+    def __init__(self) -> None:
+        self._process = current_process()
+
+    def __reduce__(self) -> NoReturn:
+        raise TypeError(f"participant {self.id} cannot be copied or pickled: each process must join by itself")
+
+    def _is_inherited(self) -> bool:
+        return self._process != current_process()
+
+    def _check_process(self) -> None:
+        if self._is_inherited():
+            raise LeaseLost(f"participant {self.id} belongs to the process that forked this one: join after the fork")
+
+
+class Participant(ProcessBound):
     """It joins when it is made. Its owner calls `heartbeat` again and again, from one thread."""
 
     def __init__(
@@ -31,11 +51,12 @@ class Participant:
         memory_bytes: int = 0,
     ) -> None:
         """`address`: where readers reach it. `lease`: 1 to 60 seconds. `memory_bytes`: of a query node."""
+        super().__init__()
         sent = time.monotonic()
         request = {"role": role, "name": name, "address": address, "memory_bytes": memory_bytes}
         joined = client.call("v2/participants/join", ttl_ms=round(lease * 1000), **request)
 
-        self.id: int = joined["id"]
+        self.id = joined["id"]
         # The tick with which a proxy begins.
         self.first_tick: int = joined["tick"]
         self._client = client
@@ -48,6 +69,7 @@ class Participant:
 
     def heartbeat(self, *, tick: int = 0, channels: Sequence[ChannelProgress] = ()) -> HeartbeatReply:
         """Renews the lease. NOT_FOUND: the participant was removed, and must join again with empty memory."""
+        self._check_process()
         sent = self._last_sent = time.monotonic()
         patience = Patience(self._lease / limits.TRIES_PER_LEASE, self._lease)
         request = {"participant": self.id, "tick": tick, "channels": list(channels)}
@@ -65,11 +87,15 @@ class Participant:
 
     def check(self) -> None:
         """Raises `LeaseLost` unless the cluster is sure to have waited for the participant until now."""
+        self._check_process()
         if time.monotonic() >= self._leased_until:
             raise LeaseLost(f"participant {self.id} has left, or had no heartbeat answered for {self._lease:g} s")
 
     def leave(self) -> None:
-        """Lets the cluster go on at once, and not when the lease has ended."""
+        """Lets the cluster go on at once, and not when the lease has ended. In a child, it does nothing."""
+        if self._is_inherited():
+            return
+
         self._leased_until = 0.0
         try:
             self._client.call("v1/participants/remove", FAREWELL, id=self.id, stopped=True)

@@ -8,13 +8,14 @@ from typing import Self
 from . import limits
 from .client import Client, log
 from .errors import Code, LeaseLost, Refused, Unavailable
-from .participant import Participant, Role
+from .participant import Participant, ProcessBound, Role
 
 
-class Proxy:
+class Proxy(ProcessBound):
     """It joins when it is made, and a thread of its own sends its heartbeats. Threads may share it."""
 
     def __init__(self, client: Client, name: str, *, address: str = "", lease: float = limits.LEASE_SECONDS) -> None:
+        super().__init__()
         self._client = client
         self._participant = Participant(client, Role.PROXY, name, address=address, lease=lease)
         self.id = self._participant.id
@@ -35,6 +36,7 @@ class Proxy:
 
         Acknowledge them only after the block. If it raises `LeaseLost`, writers may have passed them.
         """
+        self._check_process()
         with self._lock:
             hold = self._reached
             self._holds.append(hold)
@@ -45,16 +47,22 @@ class Proxy:
             yield timestamp
             self._check()
         finally:
-            with self._lock:
-                self._holds.remove(hold)
+            # After a fork within the block, the lock may belong to a thread that the child does not have.
+            if not self._is_inherited():
+                with self._lock:
+                    self._holds.remove(hold)
 
     def wait(self) -> None:
         """Waits until the proxy has left. If the cluster ends it instead, this raises the refusal."""
+        self._check_process()
         self._heartbeats.join()
         if self._refusal:
             raise self._refusal
 
     def leave(self) -> None:
+        if self._is_inherited():
+            return
+
         # A heartbeat that is still under way would renew the lease of a proxy that the cluster no longer waits for.
         self._leaving.set()
         self._heartbeats.join()

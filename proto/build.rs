@@ -2,7 +2,7 @@
 
 use std::{env, error::Error, fs, path::PathBuf};
 
-const FILES: [&str; 52] = [
+const FILES: [&str; 53] = [
     "proto/etcd/mvcc.proto",
     "proto/etcd/kv.proto",
     "proto/etcd/watch.proto",
@@ -45,6 +45,7 @@ const FILES: [&str; 52] = [
     "proto/quorate/v2/services.proto",
     "proto/quorate/v2/doctor.proto",
     "proto/quorate/v2/backups.proto",
+    "proto/quorate/v2/sessions.proto",
     "proto/quorate/v2/keys.proto",
     "proto/quorate/v2/logins.proto",
     "proto/quorate/v2/sources.proto",

@@ -7,7 +7,7 @@ mod added;
 
 use crate::{
     command::{Command, Expected, FullCommand, FullProposal, Proposal, RequestId, keys},
-    level::{self, FEATURE_LEVEL, FIRST_LEVEL, VERSION},
+    level::{self, FEATURE_LEVEL, FIRST_LEVEL, REQUEST_DIGESTS_LEVEL, VERSION},
     limits::ENTRY_BYTES,
     types::{AttemptId, ClusterTime, Epoch, ExecutorId, Incarnation, JobId, LeaseId, SessionId, TaskKey},
 };
@@ -181,7 +181,7 @@ pub fn encode(proposal: &Proposal) -> Bytes {
 #[must_use]
 pub fn encode_at(proposal: &Proposal, level: u32) -> Bytes {
     let header = Header::new(proposal.time, proposal.wall_ms, proposal.request);
-    entry(level, encode_command(&header, &proposal.command))
+    entry(level, None, encode_command(&header, &proposal.command))
 }
 
 /// Like [`encode_at`], for any command.
@@ -192,14 +192,20 @@ pub fn encode_full(proposal: &FullProposal, level: u32) -> Bytes {
         FullCommand::Released(command) => encode_command(&header, command),
         FullCommand::Added(command, caller) => added::encode(&header, caller.as_deref(), command),
     };
-    entry(level, command)
+    entry(level, proposal.digest, command)
 }
 
-fn entry(level: u32, (tag, payload): (u16, Vec<u8>)) -> Bytes {
-    let mut bytes = BytesMut::with_capacity(HEADER_BYTES + payload.len());
+fn entry(level: u32, digest: Option<u64>, (tag, payload): (u16, Vec<u8>)) -> Bytes {
+    let length = payload.len() + digest.map_or(0, |digest| size_of_val(&digest) + size_of_val(&tag));
+    let mut bytes = BytesMut::with_capacity(HEADER_BYTES + length);
     bytes.put_u8(level::version(level));
-    bytes.put_u16_le(tag);
-    bytes.put_u32_le(u32::try_from(payload.len()).unwrap_or(u32::MAX));
+    bytes.put_u16_le(if digest.is_some() { added::WITH_DIGEST } else { tag });
+    bytes.put_u32_le(u32::try_from(length).unwrap_or(u32::MAX));
+
+    if let Some(digest) = digest {
+        bytes.put_u64_le(digest);
+        bytes.put_u16_le(tag);
+    }
     bytes.put_slice(&payload);
     bytes.freeze()
 }
@@ -291,7 +297,8 @@ fn encode_command(header: &Header, command: &Command) -> (u16, Vec<u8>) {
     }
 }
 
-/// The proposal in these bytes, if this program supports it.
+/// The proposal in these bytes, if this program supports it. It lacks the [digest](FullProposal::digest) of its
+/// request, so a replica of a cluster at feature level 11 needs [`decode_full`].
 ///
 /// # Errors
 /// An unknown version or tag, a wrong length, a payload that does not decode; or an added command, which needs [`decode_full`].
@@ -340,7 +347,14 @@ pub fn decode_full(bytes: &Bytes, known: u32) -> Result<FullProposal, CodecError
         )));
     }
 
-    let tag = u16::from_le_bytes([tag_low, tag_high]);
+    let (digest, tag, payload) = match u16::from_le_bytes([tag_low, tag_high]) {
+        added::WITH_DIGEST if known >= REQUEST_DIGESTS_LEVEL => {
+            let ((digest, tag), used) = unpack_front(payload)?;
+            (Some(digest), tag, &payload[used..])
+        }
+        tag => (None, tag, payload),
+    };
+
     let (header, command) = if tag < added::FIRST_TAG {
         decode_command(tag, &bytes.slice_ref(payload)).map(|(header, command)| (header, command.into()))?
     } else {
@@ -352,7 +366,7 @@ pub fn decode_full(bytes: &Bytes, known: u32) -> Result<FullProposal, CodecError
 
     let request =
         header.request.map(|(session, sequence, lowest_open)| RequestId { session, sequence, lowest_open });
-    Ok(FullProposal { time: header.time, wall_ms: header.wall_ms, request, command })
+    Ok(FullProposal { time: header.time, wall_ms: header.wall_ms, request, command, digest })
 }
 
 fn decode_command(tag: u16, payload: &Bytes) -> Result<(Header, Command), CodecError> {

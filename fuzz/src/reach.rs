@@ -71,7 +71,8 @@ pub fn all() -> BTreeSet<String> {
         let entry = Bytes::from([&[VERSION][..], &tag.to_le_bytes(), &[0; 4]].concat());
         codec::decode_full(&entry, FEATURE_LEVEL).is_err_and(|error| !error.0.starts_with("command tag"))
     };
-    let tags = (0..=u16::MAX).filter(is_known).map(|tag| format!("tag {tag}"));
+    // The upper half has only the tag that puts a digest in front of any command.
+    let tags = (0..=u16::MAX / 2).filter(is_known).map(|tag| format!("tag {tag}"));
 
     let carriers =
         CARRIERS.map(|name| POOL.get_message_by_name(&format!("quorate.v1.{name}")).expect("it exists"));

@@ -6,6 +6,9 @@ use quorate_core::random::mix;
 /// Chances in plans are given in parts per million.
 pub const MILLION: u64 = 1_000_000;
 
+/// The purpose of the draws that decide whether a client forks.
+pub(crate) const FORK: u64 = 110;
+
 /// The purposes of draws. Draws for different purposes are independent. This enum is released: a new purpose is a constant
 /// of this file, from 100 on, for `draw_for`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

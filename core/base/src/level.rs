@@ -83,6 +83,9 @@ pub const PREEMPTION_LEVEL: u32 = 9;
 /// selector can ask that a label is absent, and a skip is one command. The tasks of DM's OpenAPI count as databases.
 pub const V2_LEVEL: u32 = 10;
 
+/// From this level on, entries and sessions hold a digest of each request, by which a reused request id is refused.
+pub const REQUEST_DIGESTS_LEVEL: u32 = 11;
+
 /// The newest feature level that shipped programs know.
 pub const SHIPPED_LEVEL: u32 = 11;
 

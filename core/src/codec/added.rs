@@ -8,6 +8,8 @@ use quorate_proto::v1 as pb;
 
 /// The tags below this one are those of released commands.
 pub(super) const FIRST_TAG: u16 = 256;
+/// Not a command: the payload is the digest of a request, followed by the tag and the payload of its command.
+pub(super) const WITH_DIGEST: u16 = 0x8000;
 
 /// A number is never reused.
 mod tag {

@@ -367,19 +367,21 @@ pub struct FullProposal {
     pub request: Option<RequestId>,
     /// What to do.
     pub command: FullCommand,
+    /// Identifies what the client has asked for under [`request`](Self::request). From feature level 11 on.
+    pub digest: Option<u64>,
 }
 
 impl FullProposal {
     /// A proposal with these fields.
     #[must_use]
     pub fn new(time: ClusterTime, wall_ms: u64, request: Option<RequestId>, command: FullCommand) -> Self {
-        Self { time, wall_ms, request, command }
+        Self { time, wall_ms, request, command, digest: None }
     }
 
-    /// The proposal, if its command is a released one.
+    /// The proposal without its digest, if its command is a released one.
     #[must_use]
     pub fn into_released(self) -> Option<Proposal> {
-        let Self { time, wall_ms, request, command: FullCommand::Released(command) } = self else {
+        let Self { time, wall_ms, request, command: FullCommand::Released(command), .. } = self else {
             return None;
         };
         Some(Proposal { time, wall_ms, request, command })
@@ -388,6 +390,6 @@ impl FullProposal {
 
 impl From<Proposal> for FullProposal {
     fn from(Proposal { time, wall_ms, request, command }: Proposal) -> Self {
-        Self { time, wall_ms, request, command: command.into() }
+        Self::new(time, wall_ms, request, command.into())
     }
 }

@@ -3,7 +3,7 @@
 
 use super::{
     Node, Refused, callers::Caller, cold::Unproposed, question::Question, requests::check_size,
-    waiting::Requester,
+    ticket::Ticket, waiting::Requester,
 };
 use crate::{
     command::AddedCommand,
@@ -52,7 +52,8 @@ impl Node {
         let Some((request_id, command)) = command else {
             return self.read_for(requester, caller, Question::Added(Box::new(request)));
         };
-        self.change_if_allowed(requester, Unproposed { caller, request: request_id, command: command.into() })
+        let request = request_id.map(|id| Ticket::of_added(id, request));
+        self.change_if_allowed(requester, Unproposed { caller, request, command: command.into() })
     }
 
     /// Whether a request stays one of `quorate.v2` here. A follower leaves that to a leader that can tell, because its own state

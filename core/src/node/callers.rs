@@ -1,9 +1,9 @@
 //! Checks requests against the rights of their callers. A change is decided when it is applied; the check here only keeps
 //! changes out of the log that would be refused anyway.
 
-use super::{Node, question::Question, refuse::refused};
+use super::{Node, question::Question, refuse::refused, ticket::Ticket};
 use crate::{
-    command::{Command, FullCommand, RequestId},
+    command::{Command, FullCommand},
     lead::LeaderState,
     level::USERS_LEVEL,
     state::NOBODY,
@@ -36,7 +36,7 @@ impl Node {
             Question::Request(request) => return self.denial(caller, request),
             Question::Added(request) => self.state.may_ask_added(caller, request),
             Question::Index => Ok(()),
-            Question::Space(request) => self.state.may_use(caller, (*request)?.session),
+            Question::Space(request) => self.state.may_use(caller, (*request)?.id.session),
             Question::Right(request, command) => self.may_propose(caller, *request, command),
         };
         verdict.err().map(|refusal| self.as_of_now(refusal))
@@ -51,9 +51,10 @@ impl Node {
     pub(super) fn may_propose(
         &self,
         caller: &Caller,
-        request: Option<RequestId>,
+        request: Option<Ticket>,
         command: &FullCommand,
     ) -> Result<(), pb::Refusal> {
+        let request = request.map(|ticket| ticket.id);
         request.map_or(Ok(()), |request| self.state.may_use(caller, request.session))?;
         match self.state.may_change(caller, command) {
             Err(_) if request.is_some_and(|request| self.state.has_answered(&request)) => Ok(()),

@@ -4,9 +4,9 @@
 //! An answer that lacks values is made again from the clone, so it is still the answer of that moment. An entry whose outcome
 //! depends on such values waits until they are read, and the entries after it wait too.
 
-use super::callers::Caller;
+use super::{callers::Caller, ticket::Ticket};
 use crate::{
-    command::{FullCommand, RequestId},
+    command::FullCommand,
     limits::{REPLY_KEYS, piece},
     state::{Needed, Reach, State, ValueError, missing_value},
     types::{ClusterTime, ExecutorId},
@@ -71,7 +71,7 @@ fn reads_whole_ranges(txn: &TxnRequest) -> bool {
 #[derive(Clone, Debug)]
 pub(super) struct Unproposed {
     pub(super) caller: Caller,
-    pub(super) request: Option<RequestId>,
+    pub(super) request: Option<Ticket>,
     pub(super) command: FullCommand,
 }
 

@@ -1,9 +1,9 @@
 //! While the cluster lacks disk space, a leader does not propose commands that make the state larger. They would be refused
 //! when they are applied, but by then they would be on every disk.
 
-use super::{Node, question::Question};
+use super::{Node, question::Question, ticket::Ticket};
 use crate::{
-    command::{FullCommand, RequestId},
+    command::FullCommand,
     mark::{self, CoverageMark},
 };
 use quorate_proto::v1 as pb;
@@ -11,17 +11,17 @@ use quorate_proto::v1 as pb;
 impl Node {
     /// The question to answer instead of proposing this command, if the cluster lacks disk space as far as this node knows. It
     /// is answered after this node has confirmed that it leads: another leader may know that there is enough space again.
-    pub(super) fn lacks_space(&self, request: Option<RequestId>, command: &FullCommand) -> Option<Question> {
+    pub(super) fn lacks_space(&self, request: Option<Ticket>, command: &FullCommand) -> Option<Question> {
         let short = command.takes_room() && self.state.out_of_space().is_some();
         short.then_some(Question::Space(request))
     }
 
     /// Answers a [`Question::Space`] once this node has confirmed that it leads. A retried request gets its first answer. A
     /// refusal is not recorded, so that the same request can be tried again later.
-    pub(super) fn answer_on_space(
-        &self,
-        request: Option<&RequestId>,
-    ) -> Result<pb::ClientReply, pb::Refusal> {
+    pub(super) fn answer_on_space(&self, request: Option<Ticket>) -> Result<pb::ClientReply, pb::Refusal> {
+        request.map_or(Ok(()), |ticket| self.state.check_retry(&ticket.id, self.digest_of(ticket)))?;
+
+        let request = request.as_ref().map(|ticket| &ticket.id);
         if let Some(answer) = request.and_then(|request| self.state.answer_to(request)) {
             mark::hit(CoverageMark::RoomAnswered);
             return Ok(answer);

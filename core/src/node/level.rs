@@ -1,11 +1,11 @@
 //! The feature levels that this node's and its peers' programs support, and the entries of a higher level that are left in its
 //! log.
 
-use super::Node;
+use super::{Node, ticket::Ticket};
 use crate::{
     command::{Command, FullCommand},
     contract::StopReason,
-    level::{FIRST_LEVEL, LARGE_REQUESTS_LEVEL},
+    level::{FIRST_LEVEL, LARGE_REQUESTS_LEVEL, REQUEST_DIGESTS_LEVEL},
     limits::REQUEST_BYTES,
     mark::{self, CoverageMark},
     refuse,
@@ -40,6 +40,17 @@ impl Node {
             return FIRST_LEVEL;
         }
         self.state.write_level()
+    }
+
+    /// The digest of a request, if the cluster's level has those.
+    pub(super) fn digest_of(&self, ticket: Ticket) -> Option<u64> {
+        (self.write_level() >= REQUEST_DIGESTS_LEVEL).then_some(ticket.digest)
+    }
+
+    /// Whether this leader is too new to know if entries need digests.
+    pub(super) fn may_omit_digests(&self) -> bool {
+        self.config.level >= REQUEST_DIGESTS_LEVEL
+            && !self.lead.as_ref().is_some_and(crate::lead::LeaderState::is_active)
     }
 
     /// The refusal of a command that needs a higher level than the cluster's.

@@ -39,6 +39,7 @@ mod snapshots;
 mod status;
 #[cfg(test)]
 mod tests;
+mod ticket;
 mod ticks;
 mod timestamps;
 mod transfers;

@@ -1,6 +1,7 @@
 //! What a leader answers from its state, without an entry in the log.
 
-use crate::command::{FullCommand, RequestId};
+use super::ticket::Ticket;
+use crate::command::FullCommand;
 use quorate_proto::{
     v1::client_request::Body,
     v2::{AddedRequest, added_request::Body as Added},
@@ -16,9 +17,10 @@ pub(super) enum Question {
     /// Up to which index a follower must have applied the log, to answer the reads that wait there.
     Index,
     /// Whether the cluster lacks disk space for the change with this request id. The change may be large, so it is not kept.
-    Space(Option<RequestId>),
+    Space(Option<Ticket>),
     /// Whether the caller really lacks the right to this change: a leader that is new, or deposed, may not know of a grant.
-    Right(Option<RequestId>, Box<FullCommand>),
+    /// A change also waits here until a new leader knows the feature level.
+    Right(Option<Ticket>, Box<FullCommand>),
 }
 
 impl Question {

@@ -6,6 +6,7 @@ use super::{
     cold::Unproposed,
     question::Question,
     refuse::{refusal, refused},
+    ticket::Ticket,
     ticks,
     waiting::{Read, Requester, WaitsFor},
 };
@@ -94,7 +95,8 @@ impl Node {
             return self.read_or_forward(requester, caller, request);
         }
         match (command, request.body) {
-            (Some((request, command)), _) => {
+            (Some((id, command)), body) => {
+                let request = id.map(|id| Ticket::new(id, pb::ClientRequest { body }));
                 self.change_if_allowed(requester, Unproposed { caller, request, command: command.into() })
             }
             (None, Some(Body::TransferLeader(ask))) => {
@@ -130,7 +132,8 @@ impl Node {
         requester: Requester,
         change: Unproposed,
     ) -> Result<(), Refused> {
-        if self.may_propose(&change.caller, change.request, &change.command).is_err() {
+        let awaits_level = change.request.is_some() && self.may_omit_digests();
+        if awaits_level || self.may_propose(&change.caller, change.request, &change.command).is_err() {
             let question = Question::Right(change.request, Box::new(change.command));
             return self.read_for(requester, change.caller, question);
         }
@@ -142,11 +145,14 @@ impl Node {
         &mut self,
         requester: Requester,
         caller: Caller,
-        request: Option<RequestId>,
+        request: Option<Ticket>,
         command: FullCommand,
     ) -> Result<(), Refused> {
         if let Some(question) = self.lacks_space(request, &command) {
             return self.read_for(requester, caller, question);
+        }
+        if request.is_some() && self.may_omit_digests() {
+            return Err(self.unavailable("this node has just been elected").into());
         }
         if let Some(refusal) = self.is_too_new(&command) {
             return Err(refusal.into());
@@ -156,7 +162,7 @@ impl Node {
         self.check_backlog(&command)?;
 
         let command = match command {
-            FullCommand::Released(command) => self.prepare(request, command)?.into(),
+            FullCommand::Released(command) => self.prepare(request.map(|it| it.id), command)?.into(),
             FullCommand::Added(mut command, asked_by) => {
                 self.add_worker_report(&mut command)?;
                 if let Some(lead) = &mut self.lead {
@@ -206,14 +212,17 @@ impl Node {
     /// Stamps a command with the time, encodes it, and appends it to the log.
     pub(super) fn propose(
         &mut self,
-        request: Option<RequestId>,
+        request: Option<Ticket>,
         command: impl Into<FullCommand>,
     ) -> Result<Index, ProposeError> {
         let command = command.into();
         let time = self.lead.as_ref().map_or_else(|| self.state.time(), |lead| lead.time(self.now.time));
         let changes = command.released().is_some_and(Command::changes_membership);
+
+        let digest = request.and_then(|ticket| self.digest_of(ticket));
+        let request = request.map(|ticket| ticket.id);
         let data = codec::encode_full(
-            &FullProposal { time, wall_ms: self.now.wall_ms, request, command },
+            &FullProposal { time, wall_ms: self.now.wall_ms, request, command, digest },
             self.write_level(),
         );
         if changes { self.raft.propose_change(data) } else { self.raft.propose(data) }
@@ -277,7 +286,7 @@ impl Node {
                     Err(refusal) => Err(refusal),
                 },
                 Question::Index => Ok(self.read_index_for(read.requester, index)),
-                Question::Space(request) => self.answer_on_space(request.as_ref()),
+                Question::Space(request) => self.answer_on_space(request),
                 Question::Request(Body::Heartbeat(request)) => {
                     match self.heartbeat(read.requester, request, None, read.heard) {
                         Ok(()) => continue,

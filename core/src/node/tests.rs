@@ -12,6 +12,7 @@ mod level;
 mod members;
 mod peers;
 mod requests;
+mod reused_ids;
 mod sessions;
 mod snapshots;
 mod timestamps;

@@ -212,7 +212,7 @@ impl Node {
         requester: Requester,
         change: Unproposed,
     ) -> Result<(), Refused> {
-        let is_retry = || change.request.is_some_and(|request| self.state.has_answered(&request));
+        let is_retry = || change.request.is_some_and(|request| self.state.has_answered(&request.id));
         let probes = self.is_alone() && self.values.checkpoint_bytes.is_some() && !is_retry();
 
         let probed = change.command.released().filter(|_| probes);

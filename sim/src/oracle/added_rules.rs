@@ -60,6 +60,7 @@ added_rules! {
     DirectoryHealed = "L12 a damaged directory heals at its start while the other masters are well" within DamageFound,
     PromisesRebuilt = "G6 a rebuilt log keeps the votes and acknowledgements of the damaged one" within DamageFound,
     ValuesPurged = "G6 no value file keeps a compacted value after a defragmentation" within DamageFound,
+    ReuseRefused = "G5 a different change with a used request id is refused" within AppliedOnce,
 }
 
 /// Any rule.

@@ -21,8 +21,12 @@ use quorate_core::{
     trace::TraceEvent,
     types::{AttemptId, Index, LeaseId, SessionId, Term},
 };
-use quorate_proto::v1::{self as pb, client_reply::Body};
-use std::collections::BTreeMap;
+use quorate_proto::{
+    message,
+    v1::{self as pb, client_reply::Body},
+    v2,
+};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// After this many entries the whole state is checked, and not only what has changed.
 const WHOLE_CHECK_ENTRIES: u64 = 512;
@@ -76,6 +80,8 @@ pub struct Reference {
     pub(crate) unrepeated: Unrepeated,
     /// By session and sequence number: the first application of each request.
     pub requests: BTreeMap<(u64, u64), Effect>,
+    /// The ids among those that a client has also sent with a different change.
+    pub(crate) reused_ids: BTreeSet<(u64, u64)>,
     /// By index: the request in the entry.
     pub asked: BTreeMap<Index, (u64, u64)>,
     /// For each key its values, with the index from which on each applied.
@@ -122,6 +128,7 @@ impl Default for Reference {
             unrepeated: Unrepeated::default(),
             base: 0,
             requests: BTreeMap::new(),
+            reused_ids: BTreeSet::new(),
             asked: BTreeMap::new(),
             keys: BTreeMap::new(),
             jobs: Jobs::default(),
@@ -246,6 +253,11 @@ impl Reference {
                 );
             }
         };
+        let digest = proposal.digest;
+        ledger.hold(Rule::LevelWritten, digest.is_none() || level >= level::REQUEST_DIGESTS_LEVEL, || {
+            format!("entry {} has the digest of a request at feature level {level}", entry.index)
+        });
+
         let applied = self.state.apply_full(&ApplyContext { index: entry.index }, proposal.clone());
         self.hashes.push(self.state.hash());
         if self.write_level_at(entry.index) != self.state.write_level() {
@@ -259,7 +271,7 @@ impl Reference {
         let checked = if whole { self.state.check() } else { Ok(()) };
         ledger.hold(Rule::Tables, checked.is_ok(), || format!("after entry {}: {checked:?}", entry.index));
         let (proposal, added) = outline::of_proposal(proposal);
-        self.check_entry(ledger, entry, (proposal, added.as_deref()), applied);
+        self.check_entry(ledger, entry, (proposal, added.as_deref()), digest, applied);
     }
 
     /// Hands an entry that was just applied to all rules. With an added command, the proposal is its outline.
@@ -268,6 +280,7 @@ impl Reference {
         ledger: &mut Ledger,
         entry: &Entry,
         (proposal, added): (Proposal, Option<&AddedCommand>),
+        digest: Option<u64>,
         applied: FullApplied,
     ) {
         let has_touched = applied.has_touched();
@@ -281,7 +294,7 @@ impl Reference {
         if !self.admitted(ledger, caller.as_deref(), &proposal, &applied.reply) {
             return self.jobs.applied(ledger, &self.state, entry.position(), &proposal, &applied, false);
         }
-        self.session(ledger, entry.index, &proposal, &applied);
+        self.session(ledger, entry.index, &proposal, digest, &applied);
         let anew = self.is_asked_anew(&proposal, &applied.reply) && !is_denial(&applied.reply);
         if anew {
             self.rights.follow_logouts(&self.state, added.filter(|_| refusal(&applied.reply).is_none()));
@@ -333,7 +346,14 @@ impl Reference {
     }
 
     /// Tracks and checks sessions.
-    fn session(&mut self, ledger: &mut Ledger, index: Index, proposal: &Proposal, applied: &Applied) {
+    fn session(
+        &mut self,
+        ledger: &mut Ledger,
+        index: Index,
+        proposal: &Proposal,
+        digest: Option<u64>,
+        applied: &Applied,
+    ) {
         if let Some(id) = proposal.request {
             let session = id.session.0;
             let open = self.sessions.values_mut().find(|open| open.session == session);
@@ -354,7 +374,8 @@ impl Reference {
                 && !open.kept.contains_key(&id.sequence)
             {
                 open.keep_from(id.lowest_open.min(id.sequence));
-                open.keep(id.sequence, applied.reply.encoded_len());
+                let tail = message!(v2::KeptReplyTail { request_digest: digest });
+                open.keep(id.sequence, applied.reply.encoded_len() + tail.encoded_len());
 
                 // Few clients ask again for an old answer, so its loss would hardly ever show.
                 if let Some(&sequence) = open.kept.keys().next()
@@ -438,7 +459,9 @@ impl Reference {
             return false;
         }
         if let Some(before) = self.requests.get(&key) {
-            ledger.hold(Rule::AppliedOnce, before.reply.body == reply.body, || {
+            let is_refused_reuse = self.reused_ids.contains(&key)
+                && refusal(reply).is_some_and(|it| it.code() == pb::RefusalCode::Invalid);
+            ledger.hold(Rule::AppliedOnce, is_refused_reuse || before.reply.body == reply.body, || {
                 format!(
                     "request {}/{} at {index} is answered {reply:?}; at {} it was answered {:?}",
                     key.0, key.1, before.index, before.reply

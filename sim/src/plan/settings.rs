@@ -29,6 +29,8 @@ pub(crate) struct Settings {
     /// On the core level, whether clients begin each request at any master. Otherwise they stay with one until it fails them, and so
     /// gather at the leader.
     pub(crate) clients_roam: bool,
+    /// On the core level, after how many of a hundred changes a child process of the client reuses the request id.
+    pub(crate) fork_percent: u8,
 }
 
 impl Settings {
@@ -46,6 +48,7 @@ impl Settings {
         new_workers: 0,
         client_rest_us: Self::LONGEST_REST_US,
         clients_roam: false,
+        fork_percent: 0,
     };
 
     /// These settings, with the values of those that a saved plan names. It need not name all, because it may be older than some.

@@ -114,7 +114,7 @@ impl World {
         self.queue.push(limit, Event::ClientTimeout { client: place, attempt });
     }
 
-    fn client_sends(&mut self, place: u8, to: u8, event: Event) {
+    pub(super) fn client_sends(&mut self, place: u8, to: u8, event: Event) {
         let from = Endpoint::Client(place);
         let to = Endpoint::Master(to);
         if let Some(time) = self.network.send(self.time, from, to, 1, MessageKind::Other)[0] {
@@ -237,6 +237,10 @@ impl World {
     }
 
     fn client_answered(&mut self, place: u8, attempt: u64, reply: Option<Bytes>) {
+        if self.child_answered(place, attempt, reply.as_ref()) {
+            return;
+        }
+
         let client = &self.clients[usize::from(place)];
         if client.attempt != attempt {
             self.marks.hit_if(reply.is_some(), SimMark::AnswerAfterTimeout);
@@ -360,6 +364,7 @@ impl World {
             self.rows.migration().orders.answered(&mut self.ledger, order, reply);
             self.count(if refusal(reply).is_some() { "skip refused" } else { "skip acknowledged" });
         }
+        self.maybe_fork(place, reply);
         self.client_finishes(place, Some(reply));
     }
 }

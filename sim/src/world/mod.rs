@@ -8,6 +8,7 @@ mod disk_space;
 pub(crate) mod disks;
 mod executors;
 mod faults;
+mod forks;
 mod guard;
 mod hosted;
 mod inputs;
@@ -114,6 +115,7 @@ pub struct World {
     let_off: bool,
     /// The members, as soon as any node has applied them.
     member_history: members::MemberHistory,
+    forks: forks::Forks,
     levels: programs::Levels,
     levels_in_use: programs::LevelsInUse,
     /// The members before the cluster has begun.
@@ -214,6 +216,7 @@ impl World {
             excused: None,
             let_off: false,
             member_history: members::MemberHistory::default(),
+            forks: forks::Forks::default(),
             levels: programs::Levels::default(),
             levels_in_use: programs::LevelsInUse::default(),
             founders: Membership::of((1..=plan.masters.founding() as u64).map(NodeId)),

@@ -4,7 +4,7 @@ use super::*;
 use crate::types::Index;
 
 impl Cluster {
-    fn raise(&mut self, node: NodeId, short: NodeId) {
+    pub(super) fn raise(&mut self, node: NodeId, short: NodeId) {
         let alarm = pb::Alarm {
             node: short.0,
             kind: pb::AlarmKind::Space.into(),

@@ -74,7 +74,7 @@ impl State {
         self.contents.index = context.index;
         self.contents.time = self.contents.time.max(proposal.time);
 
-        let FullProposal { wall_ms, request, command, .. } = proposal;
+        let FullProposal { wall_ms, request, command, digest, .. } = proposal;
         let request = request.filter(|_| command.needs_request());
         let (caller, command) = command.split();
         let session = request.map(|request| request.session);
@@ -85,7 +85,7 @@ impl State {
             Some(it) if let Err(refusal) = self.may_use(caller.as_deref().unwrap_or(&NOBODY), it.session) => {
                 Admission::Refused(refusal)
             }
-            Some(request) => self.contents.sessions.admit(request),
+            Some(request) => self.contents.sessions.admit(request, digest),
             None if command.needs_request() => Admission::Refused(invalid(
                 "request_id is missing: every change names a session and a number of it".to_owned(),
             )),
@@ -98,7 +98,7 @@ impl State {
             Admission::Fresh => {
                 let applied = self.carry_out(wall_ms, caller, session, command);
                 if let Some(request) = &request {
-                    self.contents.sessions.answered(request, &applied.released.reply);
+                    self.contents.sessions.answered(request, digest, &applied.released.reply);
                 }
                 applied
             }

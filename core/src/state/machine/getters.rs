@@ -146,6 +146,15 @@ impl State {
         self.contents.sessions.answer_to(request)
     }
 
+    /// Refuses a request with this digest if its id has the answer to a different one.
+    pub(crate) fn check_retry(
+        &self,
+        request: &crate::command::RequestId,
+        digest: Option<u64>,
+    ) -> Result<(), pb::Refusal> {
+        self.contents.sessions.check_retry(request, digest)
+    }
+
     /// Users, roles and limits.
     #[must_use]
     pub const fn access(&self) -> &Access {

@@ -1,17 +1,20 @@
 //! Sessions and their answers: a retry gets the first answer again, and changes nothing.
+//!
+//! From feature level 11 on, a kept answer ends with the digest of its request. A downgrade leaves it there: older
+//! versions store and hash these bytes as they are, and skip the field when they decode them.
 
 use crate::{
     command::RequestId,
     limits::{SESSION_REPLIES, SESSION_REPLY_BYTES},
     mark::{self, CoverageMark},
-    refuse::session_expired,
+    refuse::{invalid, session_expired},
     state::hash::{Kind, Sum, digest},
     types::{LeaseId, SessionId},
 };
 use bytes::Bytes;
 use imbl::OrdMap;
 use prost::Message;
-use quorate_proto::v1 as pb;
+use quorate_proto::{message, v1 as pb, v2};
 
 /// One client's session.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,7 +66,7 @@ pub(crate) enum Admission {
 
 impl Sessions {
     /// Checks a request before it is applied, and forgets answers that its client no longer waits for.
-    pub(crate) fn admit(&mut self, request: &RequestId) -> Admission {
+    pub(crate) fn admit(&mut self, request: &RequestId, digest: Option<u64>) -> Admission {
         let RequestId { session: id, sequence, lowest_open } = *request;
         let Some(session) = self.by_id.get(&id) else {
             mark::hit(CoverageMark::RequestOfNoSession);
@@ -73,6 +76,10 @@ impl Sessions {
         };
 
         if let Some(reply) = session.replies.get(&sequence) {
+            if let Err(refusal) = self.check_retry(request, digest) {
+                return Admission::Refused(refusal);
+            }
+
             mark::hit(CoverageMark::RequestAnswered);
             // This always decodes: it was encoded here, or checked when it was restored from a snapshot.
             return Admission::Answered(Box::new(pb::ClientReply::decode(reply.clone()).unwrap_or_default()));
@@ -90,6 +97,21 @@ impl Sessions {
         Admission::Fresh
     }
 
+    /// Refuses a request whose id has the answer to a different one. Without both digests, it counts as a retry.
+    pub(crate) fn check_retry(&self, request: &RequestId, digest: Option<u64>) -> Result<(), pb::Refusal> {
+        let RequestId { session, sequence, .. } = *request;
+        let kept = self.by_id.get(&session).and_then(|session| session.replies.get(&sequence));
+        let first = kept.and_then(|reply| v2::KeptReplyTail::decode(&reply[..]).ok()?.request_digest);
+
+        if first.zip(digest).is_some_and(|(first, again)| first != again) {
+            return Err(invalid(format!(
+                "request_id.sequence is {sequence}: session {session} has used this number for a different change, \
+                 and this one was not made; give each change a new number, and each process its own session"
+            )));
+        }
+        Ok(())
+    }
+
     /// Whether the answer to a request is kept.
     pub(crate) fn has_answered(&self, request: &RequestId) -> bool {
         let session = self.by_id.get(&request.session);
@@ -104,11 +126,15 @@ impl Sessions {
     }
 
     /// Keeps the answer to a request, and drops the session's oldest answers if it has too many.
-    pub(crate) fn answered(&mut self, request: &RequestId, reply: &pb::ClientReply) {
+    pub(crate) fn answered(&mut self, request: &RequestId, digest: Option<u64>, reply: &pb::ClientReply) {
         let RequestId { session: id, sequence, .. } = *request;
         let Some(session) = self.by_id.get_mut(&id) else { return };
 
-        let bytes = Bytes::from(reply.encode_to_vec());
+        let tail = message!(v2::KeptReplyTail { request_digest: digest });
+        let mut bytes = Vec::with_capacity(reply.encoded_len() + tail.encoded_len());
+        reply.encode(&mut bytes).and_then(|()| tail.encode(&mut bytes)).expect("a vector can grow");
+
+        let bytes = Bytes::from(bytes);
         self.sum.add(reply_digest(id, sequence, &bytes));
         session.bytes += bytes.len();
         self.bytes += bytes.len() as u64;

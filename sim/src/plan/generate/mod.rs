@@ -37,7 +37,7 @@ use crate::{draw::again, endpoint::PLACES};
 use quorate_core::{level::VALUE_FILES_LEVEL, random::Rng};
 
 /// Increased with every change of the plans that seeds generate.
-pub const GENERATOR: u32 = 38;
+pub const GENERATOR: u32 = 39;
 
 /// The limits of generated plans.
 #[derive(Clone, Copy, Debug)]
@@ -82,6 +82,7 @@ const PART_VALUE_FILES: u64 = 23;
 const PART_PROGRAMS: u64 = 24;
 const PART_DEFINITIONS: u64 = 25;
 const PART_ORDERS: u64 = 26;
+const PART_FORKS: u64 = 31;
 const PART_FOCUS: u64 = 40;
 const PART_EAGERNESS: u64 = 41;
 
@@ -103,6 +104,11 @@ const FIRST_WITH_NEW_PROGRAMS: u32 = 28;
 
 /// The first generator in which the clients of some seeds are eager.
 const FIRST_WITH_EAGER_CLIENTS: u32 = 29;
+
+/// How often clients fork. They do so in a quarter of the seeds.
+const FORK_PERCENTS: [u8; 8] = [20, 100, 0, 0, 0, 0, 0, 0];
+/// The first generator whose clients fork.
+const FIRST_WITH_FORKS: u32 = 39;
 
 /// The time in which a cluster settles, without the remaining work, in milliseconds.
 const SETTLE_MS: u64 = 120_000;
@@ -277,6 +283,9 @@ impl Settings {
         let eagerness = &mut Rng::new(plan.seed, PART_EAGERNESS);
         let rest_us = *pick(eagerness, &[10, 200, 2_000]);
 
+        let may_fork = plan.generator >= FIRST_WITH_FORKS && !plan.faults.is_empty();
+        let fork_percents = if may_fork { &FORK_PERCENTS[..] } else { &[0] };
+
         Self {
             piece_items: plan.piece_items(),
             value_files: plan.has_value_files(),
@@ -287,6 +296,7 @@ impl Settings {
             new_workers: *pick(draws, new_programs),
             client_rest_us: if is_eager { rest_us } else { Self::LONGEST_REST_US },
             clients_roam: is_eager && percent(eagerness, 80),
+            fork_percent: *pick(&mut Rng::new(plan.seed, PART_FORKS), fork_percents),
         }
     }
 }

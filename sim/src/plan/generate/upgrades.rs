@@ -4,7 +4,10 @@ use super::{
     percent, pick,
     staging::{client, planned, sometime},
 };
-use crate::plan::{Fault, FaultKind, Operation, Plan};
+use crate::{
+    draw::again,
+    plan::{Fault, FaultKind, Operation, Plan},
+};
 use quorate_core::{
     level::{FEATURE_LEVEL, FIRST_LEVEL, SHIPPED_LEVEL, V2_LEVEL},
     random::Rng,
@@ -26,6 +29,10 @@ pub(super) fn shipped(_: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
 
 /// Upgrades one master after the other. The level may then be held, the programs downgraded, and upgraded again.
 pub(super) fn upgrades(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
+    // Most real upgrades go from the last release to this one.
+    if again(plan.seed, 0x01D).is_multiple_of(3) {
+        return between(draws, plan, SHIPPED_LEVEL - 1, SHIPPED_LEVEL);
+    }
     from_level(draws, plan, FIRST_LEVEL)
 }
 

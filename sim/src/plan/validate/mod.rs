@@ -102,11 +102,13 @@ impl Settings {
             new_workers,
             client_rest_us,
             clients_roam: _,
+            fork_percent,
         } = self;
 
         range("settings.piece_items", piece_items as u64, 0, PIECE_MOST)?;
         range("settings.new_executors", new_executors.into(), 0, PLACES as u64)?;
         range("settings.new_workers", new_workers.into(), 0, PLACES as u64)?;
+        range("settings.fork_percent", fork_percent.into(), 0, 100)?;
         range("settings.client_rest_us", client_rest_us, 1, Self::LONGEST_REST_US)?;
         range("settings.value_memory_bytes", value_memory_bytes, 1 << 10, 1 << 20)?;
         range("settings.segment_bytes", segment_bytes, 4 << 10, 1 << 20)

@@ -132,8 +132,8 @@ impl Master {
             match data.is_empty() {
                 true => self.model.skip(*index),
                 false => {
-                    let applied =
-                        self.model.apply(&ApplyContext { index: *index }, codec::decode(data).unwrap());
+                    let proposal = codec::decode_full(data, SHIPPED_LEVEL).unwrap();
+                    let applied = self.model.apply_full(&ApplyContext { index: *index }, proposal).released;
                     self.model_reply = applied.reply.body.or_else(|| self.model_reply.take());
                 }
             }

@@ -2,7 +2,7 @@
 
 use std::{env, error::Error, fs, path::PathBuf};
 
-const FILES: [&str; 53] = [
+const FILES: [&str; 54] = [
     "proto/etcd/mvcc.proto",
     "proto/etcd/kv.proto",
     "proto/etcd/watch.proto",
@@ -46,6 +46,7 @@ const FILES: [&str; 53] = [
     "proto/quorate/v2/doctor.proto",
     "proto/quorate/v2/backups.proto",
     "proto/quorate/v2/sessions.proto",
+    "proto/quorate/v2/simulations.proto",
     "proto/quorate/v2/keys.proto",
     "proto/quorate/v2/logins.proto",
     "proto/quorate/v2/sources.proto",

@@ -40,6 +40,8 @@ Examples:
 
 /// The beginning of the keys of projects. The right to read one lets a job name that project.
 const PROJECTS: &str = "/_frame/projects/";
+/// No record has this prefix. The permission to read it allows `simulate --cluster`.
+const SIMULATIONS: &str = "/_frame/simulations/";
 const MODES: [(&str, Type); 3] =
     [("read", Type::Read), ("write", Type::Write), ("readwrite", Type::Readwrite)];
 
@@ -84,7 +86,7 @@ pub(super) enum RoleCommand {
 
 #[derive(Debug, Args)]
 pub(super) struct Things {
-    /// keys, jobs, projects, executors, agents (to be an executor), members, collections, timestamps, configuration, sources, or workers (to be one)
+    /// keys, jobs, projects, executors, agents (to be an executor), members, collections, timestamps, configuration, sources, workers (to be one), or simulations
     area: String,
     /// Only the keys, jobs or workers that begin with this; one project; for agents, label:NAME=VALUE or project:NAME, which may end with *
     prefix: Option<String>,
@@ -97,9 +99,17 @@ impl Things {
             return project_range(self.prefix);
         }
 
+        if self.area.trim().eq_ignore_ascii_case("simulations") {
+            return match self.prefix {
+                None => Ok((SIMULATIONS.into(), prefix_end(SIMULATIONS.as_bytes()))),
+                Some(prefix) => Err(takes_no_prefix(&prefix)),
+            };
+        }
+
         let areas: Vec<_> = [("keys", None), ("projects", None)]
             .into_iter()
             .chain(Area::ALL.map(|(name, area)| (name, Some(area))))
+            .chain([("simulations", None)])
             .collect();
         let prefix = match (one_of(&self.area, "area", &areas).map_err(Failure::usage)?, self.prefix) {
             // An empty prefix, as from a shell variable that is not set, must not mean everything.
@@ -110,16 +120,18 @@ impl Things {
             (Some(area @ (Area::Jobs | Area::Workers)), Some(prefix)) => area.key(&prefix),
             (Some(Area::Agents), Some(claim)) => return claim_range(&claim),
             (Some(area), None) => area.key(""),
-            (Some(_), Some(prefix)) => {
-                return Err(Failure::usage(format!(
-                    "the prefix is `{prefix}`: only keys, jobs, projects, agents and workers have one"
-                )));
-            }
+            (Some(_), Some(prefix)) => return Err(takes_no_prefix(&prefix)),
         };
 
         let range = RangeRequest::prefix(prefix);
         Ok((range.key, range.range_end))
     }
+}
+
+fn takes_no_prefix(prefix: &str) -> Failure {
+    Failure::usage(format!(
+        "the prefix is `{prefix}`: only keys, jobs, projects, agents and workers have one"
+    ))
 }
 
 /// The range that stands for one project, or for all. A name is no prefix: the right to `web` must not open `web-admin`.
@@ -166,6 +178,7 @@ fn things(key: &[u8], end: &[u8]) -> String {
         _ if *end != prefix_end(key) => {
             format!("keys from {} up to {}", output::word(key), output::word(end))
         }
+        _ if key == SIMULATIONS.as_bytes() => "simulations".to_owned(),
         _ if rest.is_empty() => format!("all {area}"),
         _ => format!("{area} that begin with {}", output::word(rest)),
     }

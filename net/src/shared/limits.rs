@@ -137,6 +137,8 @@ pub const HEALTH_PERIOD: Duration = Duration::from_millis(250);
 
 /// Copies of the state that a master streams at the same time. Each keeps the data in memory that changed since it began.
 pub const BACKUPS: usize = 2;
+/// Simulations that read the state of one master at the same time.
+pub(crate) const SIMULATION_READS: usize = 8;
 /// How long a master that is asked for a copy waits until it has applied everything that was committed.
 pub const BACKUP_WAIT: Duration = Duration::from_secs(5);
 /// How often the master checks whether it has applied enough for a copy.

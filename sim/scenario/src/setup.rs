@@ -9,7 +9,10 @@ use quorate_core::{
     types::{ClusterTime, Index},
 };
 use quorate_proto::{v1 as pb, v2};
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 /// Monday, 7 January 2030, 09:00:30 UTC. A fixed day makes a story the same whenever it is played.
 const WALL_MS: u64 = 1_894_006_830_000;
@@ -42,6 +45,8 @@ pub struct Setup {
     pub lease: LeaseTimes,
     /// The time between two heartbeats of an executor.
     pub heartbeat: Duration,
+    /// The jobs of a real cluster whose commands and inputs are unknown, so that no job file can be compared with them.
+    pub redacted_jobs: BTreeSet<String>,
 }
 
 impl Default for Setup {
@@ -59,6 +64,7 @@ impl Default for Setup {
             load: Duration::from_secs(1),
             lease: LeaseTimes::default(),
             heartbeat: AgentConfig::default().heartbeat,
+            redacted_jobs: BTreeSet::new(),
         }
     }
 }

@@ -268,6 +268,7 @@ def administration(api: Api) -> None:
     api.call("cluster/transfer-leader", to="1")
     api.stream("cluster/save-snapshot")
     api.stream("/v2/backups/save-stale")
+    api.stream("/v2/simulations/read-cluster")
     api.call("/v2/doctor/examine")
     for route in "users/list overview/get cluster/status cluster/leader cluster/members cluster/hold-level cluster/disarm-alarm".split():
         api.call(route)

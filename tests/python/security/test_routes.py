@@ -37,6 +37,7 @@ NEEDS = {
     "write configuration": "Configure",
     "read sources": "ListSources ListWorkers",
     "write sources": "ChangeSources Skip",
+    "read simulations": "ReadCluster",
     "write workers": "RegisterWorker WorkerHeartbeat LeaveWorker",
 }
 NEED = collections.defaultdict(lambda: "root", {name: right for right, names in NEEDS.items() for name in names.split()})

@@ -17,7 +17,7 @@ use quorate_proto::{v1 as pb, v2};
 use std::sync::Arc;
 
 /// It does not name the other job: not everybody who may read this one may know its id.
-const PREEMPTED: &str = "a task of higher priority has preempted it";
+pub(super) const PREEMPTED: &str = "a task of higher priority has preempted it";
 const OVERDUE: &str = "it has reached its time limit";
 /// The `placed_because` of an attempt that has redeemed a claim.
 pub(crate) const ROOM_WAS_MADE: &str = "tasks of lower priority have made room for it";

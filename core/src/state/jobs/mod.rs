@@ -36,6 +36,7 @@ mod placement;
 mod preemption;
 mod query;
 mod reconcile;
+pub(super) mod redaction;
 mod restore;
 mod service_room;
 mod slots;

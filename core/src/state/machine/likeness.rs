@@ -63,7 +63,7 @@ impl State {
     }
 }
 
-fn is_work(key: &[u8], value: &[u8]) -> bool {
+pub(super) fn is_work(key: &[u8], value: &[u8]) -> bool {
     use RecordKey::{Alarm, KeyLease, KeyLimits, Lease, Membership, Name, Owner, Role};
 
     match RecordKey::parse(key) {

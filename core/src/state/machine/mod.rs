@@ -9,6 +9,7 @@ mod level;
 mod likeness;
 mod offline;
 mod query;
+mod redaction;
 mod restore;
 mod snapshot;
 mod stats;

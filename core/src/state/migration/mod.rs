@@ -10,6 +10,7 @@ mod leases;
 mod orders;
 mod permissions;
 mod query;
+pub(super) mod redaction;
 mod relays;
 mod subtasks;
 mod tables;

@@ -16,6 +16,16 @@ use crate::types::Index;
 use imbl::{OrdMap, OrdSet};
 use std::collections::BTreeSet;
 
+/// Replaces a text of a record that a caller may not see.
+pub(crate) const REDACTED: &str = "(redacted)";
+
+/// Hides a text. An empty one stays empty, because rules may depend on that.
+pub(crate) fn redact(text: &mut String) {
+    if !text.is_empty() {
+        REDACTED.clone_into(text);
+    }
+}
+
 /// A message that is stored under a key, with the table that indexes all messages of its kind.
 pub(crate) trait Record: Keyed + Coded + Default + PartialEq {
     /// The tables of the feature that owns the record. No other feature can write it.

@@ -118,6 +118,15 @@ impl Rights<'_> {
         )
     }
 
+    /// Requires `read simulations`. No record has this prefix, so the permission opens nothing else.
+    pub(crate) fn simulations(&self) -> Verdict {
+        let key = Bytes::from_static(b"/_frame/simulations/");
+        self.require(
+            || self.covers(Mode::Read, &Span::of(&key, &prefix_end(&key))),
+            || "may not read simulations",
+        )
+    }
+
     /// Requires the right to one job.
     pub(crate) fn job(&self, mode: Mode, id: &str) -> Verdict {
         let covers = || self.covers(mode, &Span::of(&Area::Jobs.key(id), &Bytes::new()));

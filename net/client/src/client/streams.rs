@@ -14,10 +14,10 @@ use quorate_proto::{
         self as pb, cluster_client::ClusterClient, job_control_client::JobControlClient,
         jobs_client::JobsClient,
     },
-    v2::backups_client::BackupsClient,
+    v2::{self, backups_client::BackupsClient, simulations_client::SimulationsClient},
 };
 use std::{pin::Pin, sync::Arc};
-use tonic::{Status, Streaming};
+use tonic::{Code, Status, Streaming};
 
 /// Tells a master up to which feature level the caller can check a backup.
 const READS_LEVEL: &str = "quorate-reads-level";
@@ -109,6 +109,23 @@ impl Client {
         };
         let stream = self.inner.with_retries(self.inner.deadline(), open).await?.into_inner();
         Ok(parts(stream, self.inner.pick()).boxed())
+    }
+
+    /// The records that a simulation of the cluster begins with, without secrets. They are complete only if the last
+    /// page does not have `more`. `None`: the master is of version 0.4.0 or older, and lacks this call.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn read_cluster(&self) -> Result<Option<ClientStream<v2::ClusterPage>>, ClientError> {
+        let open = |channel| async move {
+            let mut client = SimulationsClient::new(channel).max_decoding_message_size(REPLY_BYTES);
+            match client.read_cluster(v2::ReadClusterRequest::default()).await {
+                Err(status) if status.code() == Code::Unimplemented => Ok(None),
+                response => response.map(Some),
+            }
+        };
+        let response = self.inner.with_retries(self.inner.deadline(), open).await?;
+        Ok(response.map(|pages| parts(pages.into_inner(), self.inner.pick()).boxed()))
     }
 }
 

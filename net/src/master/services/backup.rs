@@ -157,7 +157,7 @@ impl v2::backups_server::Backups for Api {
 }
 
 /// The node's state once it has applied everything up to an index. A follower may need a moment.
-async fn caught_up(api: &Api, index: Index) -> Result<Snapshot, Status> {
+pub(super) async fn caught_up(api: &Api, index: Index) -> Result<Snapshot, Status> {
     let until = Instant::now() + BACKUP_WAIT;
     loop {
         let snapshot = api.node.snapshot().await.map_err(|refused| status_of(&refused))?;

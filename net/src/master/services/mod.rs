@@ -25,6 +25,7 @@ pub(crate) mod port;
 mod requests;
 mod route;
 mod sessions;
+mod simulations;
 mod sources;
 mod timestamps;
 mod unknown_fields;
@@ -48,7 +49,10 @@ use crate::{
         messages::{Asked, Tail},
         quotas::CallerQuota,
     },
-    shared::{limits::BACKUPS, rt::Semaphore},
+    shared::{
+        limits::{BACKUPS, SIMULATION_READS},
+        rt::Semaphore,
+    },
 };
 use futures::Stream;
 use quorate_core::{node::Refused, state::NOBODY, throttle::Traffic};
@@ -73,6 +77,8 @@ pub(crate) struct Api {
     channels: Arc<Channels>,
     /// Limits the copies of the state that are streamed at the same time.
     backups: Arc<Semaphore>,
+    /// The same for simulations, whose users must not be able to hold up a backup.
+    simulation_reads: Arc<Semaphore>,
     /// The caller in whose name requests go to the node. `None`: nobody.
     caller: Option<Arc<pb::Caller>>,
     /// The limits that apply to the caller. `None` for the master itself, and before a port has found the caller.
@@ -81,7 +87,14 @@ pub(crate) struct Api {
 
 impl Api {
     pub(crate) fn new(node: NodeHandle, channels: Arc<Channels>) -> Self {
-        Self { node, channels, backups: Arc::new(Semaphore::new(BACKUPS)), caller: None, quota: None }
+        Self {
+            node,
+            channels,
+            backups: Arc::new(Semaphore::new(BACKUPS)),
+            simulation_reads: Arc::new(Semaphore::new(SIMULATION_READS)),
+            caller: None,
+            quota: None,
+        }
     }
 
     /// These services with the master's own rights: for what the master does itself, or for other masters.

@@ -205,6 +205,13 @@ impl Cluster {
 
         let mut changes = Vec::new();
         for job in jobs {
+            if self.setup.redacted_jobs.contains(&job.id) {
+                return Err(format!(
+                    "{}: you may not read the job {} of the cluster, so this file cannot be compared with it",
+                    job.place, job.id
+                ));
+            }
+
             let project = &job.definition.project;
             if !project.is_empty()
                 && self.records::<pb::Project>("projects/").iter().all(|known| known.name != *project)

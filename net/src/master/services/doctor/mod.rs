@@ -1,6 +1,7 @@
 //! The service `quorate.v2.Doctor`: what is wrong with the cluster, as this master sees it.
 
 mod findings;
+mod grants;
 mod masters;
 mod work;
 
@@ -54,6 +55,7 @@ impl Doctor for OverviewService {
             let all = join_all(known.members.into_iter().map(|member| self.visit(member))).await;
             let mut findings = Findings::default();
             masters::examine(&mut findings, &all, answer.node, wall_ms());
+            grants::examine(&mut findings, &api.access(), api.caller());
             if masters::has_leader(&all) {
                 work::examine(&mut findings, &api, request.get_ref(), masters::longest_uptime_ms(&all))
                     .await?;

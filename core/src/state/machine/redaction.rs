@@ -1,0 +1,128 @@
+//! The records that a caller with the permission `read simulations` gets.
+//!
+//! The matches name every kind of record, so that whoever adds one must decide whether it can hold a secret.
+
+use super::{State, likeness::is_work};
+use crate::{
+    limits::PAGE_BYTES,
+    state::{
+        AddedKey, Area, Mode, RecordKey, Rights, jobs, migration,
+        records::{Coded, FullKey, redact},
+    },
+    types::JobId,
+};
+use bytes::Bytes;
+use quorate_proto::{message, v1 as pb, v2};
+
+impl State {
+    /// The records that a simulation of this cluster begins with, without secrets. There is at least one page.
+    ///
+    /// # Errors
+    /// The caller lacks the permission `read simulations`.
+    pub fn simulation_pages<'a>(
+        &'a self,
+        caller: &'a pb::Caller,
+    ) -> Result<impl Iterator<Item = v2::ClusterPage> + 'a, pb::Refusal> {
+        let rights = self.access().rights(caller)?;
+        rights.simulations()?;
+
+        let mut rest = Some(self.records(""));
+        Ok(core::iter::from_fn(move || {
+            let mut records = rest.take()?;
+            let page = self.simulation_page(&rights, &mut records);
+            rest = page.more.then_some(records);
+            Some(page)
+        }))
+    }
+
+    fn simulation_page<'a>(
+        &self,
+        rights: &Rights<'_>,
+        records: impl Iterator<Item = (&'a [u8], &'a [u8])>,
+    ) -> v2::ClusterPage {
+        let mut page =
+            message!(v2::ClusterPage { feature_level: self.feature_level(), index: self.index().0 });
+        let mut bytes = 0;
+
+        for (key, value) in records.filter(|(key, value)| is_work(key, value)) {
+            let shown = match FullKey::parse(key).expect("a state has only records of known kinds") {
+                FullKey::Released(RecordKey::Job(id)) if is_closed(rights, &id) => {
+                    page.redacted_jobs.push(id.to_string());
+                    Some(edited(value, jobs::redaction::job))
+                }
+                FullKey::Released(kind) => released(rights, &kind, value),
+                FullKey::Added(kind) => added(&kind, value),
+            };
+            let Some(value) = shown else { continue };
+
+            bytes += key.len() + value.len();
+            page.records.push(message!(v2::ClusterRecord { key: Bytes::copy_from_slice(key), value: value }));
+            if bytes >= PAGE_BYTES {
+                page.more = true;
+                break;
+            }
+        }
+        page
+    }
+}
+
+/// A job that the caller may read stays intact, so that a job file can be compared with it.
+fn is_closed(rights: &Rights<'_>, job: &JobId) -> bool {
+    rights.job(Mode::Read, job.as_str()).is_err()
+}
+
+fn edited<R: Coded>(value: &[u8], edit: impl FnOnce(&mut R)) -> Bytes {
+    let mut record = R::decoded(value).expect("a record was decoded when it was loaded");
+    edit(&mut record);
+    record.encoded().into()
+}
+
+/// `None`: the record is left out.
+#[rustfmt::skip]
+fn released(rights: &Rights<'_>, kind: &RecordKey, value: &[u8]) -> Option<Bytes> {
+    use RecordKey as K;
+
+    Some(match kind {
+        K::JobVersion((id, _)) if is_closed(rights, id) => edited(value, jobs::redaction::version),
+        K::Task(task) if is_closed(rights, &task.job) => edited(value, |it: &mut jobs::Task| jobs::redaction::task(it)),
+        K::JobType(_) if rights.part_of(Mode::Read, Area::Jobs).is_err() => {
+            edited(value, |it: &mut pb::RegisteredType| jobs::redaction::command(&mut it.argv))
+        }
+        K::Executor(_) => edited(value, |it: &mut pb::Executor| redact(&mut it.unable_message)),
+        K::Source(_) => edited(value, migration::redaction::source),
+        K::Subtask(_) => edited(value, migration::redaction::subtask),
+        K::Worker(_) => edited(value, migration::redaction::worker),
+        K::Message(_) => edited(value, |it: &mut pb::FeedMessage| {
+            if let Some(pb::feed_message::Body::Configuration(change)) = &mut it.body {
+                *change = pb::ConfigurationChange::default();
+            }
+        }),
+
+        K::Access | K::Alarm(_) | K::KeyLease(_) | K::KeyLimits | K::Membership | K::Name(_) | K::Owner(_)
+        | K::Password(_) | K::Role(_) | K::Setting(_) | K::User(_) => return None,
+
+        K::Bound(_) | K::Collection(_) | K::Deadline(_) | K::Drained(_) | K::Feed(_) | K::Ids | K::Job(_)
+        | K::JobType(_) | K::JobVersion(_) | K::Lease(_) | K::Level | K::Participant(_) | K::Partition(_)
+        | K::Placement | K::Policy(_) | K::Ports(_) | K::Preemption | K::Project(_) | K::Published(_)
+        | K::Reservation(_) | K::Resource(_) | K::Restart(_) | K::Segment(_) | K::SourceFence
+        | K::Statistics(_) | K::Task(_) | K::Tenant(_) | K::Timestamps | K::WorkerBound(_) => {
+            Bytes::copy_from_slice(value)
+        }
+    })
+}
+
+/// Like [`released`].
+#[rustfmt::skip]
+fn added(kind: &AddedKey, value: &[u8]) -> Option<Bytes> {
+    use AddedKey as K;
+
+    match kind {
+        K::EndedLogins(_) | K::LastBackup(()) | K::Order(_) => None,
+
+        K::Channel(_) | K::ExecutorAbsence(_) | K::ExecutorLevel(_) | K::Load(_) | K::LostExecutor(_)
+        | K::Place(_) | K::PlaceSearch(()) | K::PreemptionSweep(()) | K::QueryNode(_) | K::ServiceClaim(_)
+        | K::TenantNodes(_) | K::TickSettings(()) | K::VersionImage(_) | K::Writer(_) | K::WriterLoss(()) => {
+            Some(Bytes::copy_from_slice(value))
+        }
+    }
+}

@@ -4,6 +4,7 @@ use super::{
     Disk, Identity, OpenError, Storage, StorageOptions, ValueMemory, differs, identity,
     lineage::{self, ClusterOrigin},
     own,
+    values::purge::BALLAST,
 };
 use quorate_core::contract::Recovered;
 use std::sync::Arc;
@@ -40,6 +41,24 @@ pub fn open(
 /// # Errors
 /// Like [`open`].
 pub fn open_with_values(
+    disk: Arc<dyn Disk>,
+    configured: Identity,
+    options: StorageOptions,
+    memory: Option<ValueMemory>,
+) -> Result<(Storage, Recovered), OpenError> {
+    let open = || open_once(Arc::clone(&disk), configured, options, memory);
+    match open() {
+        // Each start writes a new segment of the log, and only a running master can give space back.
+        Err(OpenError::Disk(error)) if error.is_full() && disk.remove(BALLAST).is_ok() => {
+            tracing::warn!(%error, "the disk is full: this start uses the space of `{BALLAST}`");
+            disk.sync_dir()?;
+            open()
+        }
+        opened => opened,
+    }
+}
+
+fn open_once(
     disk: Arc<dyn Disk>,
     configured: Identity,
     options: StorageOptions,

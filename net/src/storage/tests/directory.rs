@@ -15,6 +15,30 @@ fn an_empty_directory_takes_the_identity_of_its_node() {
 }
 
 #[test]
+fn a_start_on_a_full_disk_uses_the_ballast_or_says_what_to_do() {
+    use crate::storage::{directory, values::purge::BALLAST};
+
+    for (has_ballast, free) in [(true, 0), (true, 1), (true, 60), (false, 0)] {
+        let disk = Arc::new(MemoryDisk::new());
+        let start =
+            || directory::open(Arc::clone(&disk) as _, IDENTITY, StorageOptions { segment_bytes: 4_096 });
+        disk.set_capacity(Some(1 << 30));
+        start().unwrap().0.write(&[entries(1, 1, 1, 10)]).unwrap();
+        if has_ballast {
+            disk.create(BALLAST).unwrap();
+            disk.allocate(BALLAST, 3_000).unwrap();
+        }
+
+        let space = disk.space().unwrap().unwrap();
+        disk.set_capacity(Some(space.total - space.free + free));
+        match start() {
+            Ok((_, recovered)) => assert!(has_ballast && recovered.entries.len() == 1),
+            Err(error) => assert!(!has_ballast && error.to_string().contains("make room"), "{error}"),
+        }
+    }
+}
+
+#[test]
 fn a_crash_at_any_step_of_the_first_two_openings_does_no_harm() {
     for (first, second) in (0..18).flat_map(|first| (0..18).map(move |second| (first, second))) {
         for seed in 0..12 {

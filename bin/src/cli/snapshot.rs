@@ -379,7 +379,14 @@ fn newest_members(configured: Members, saved: &Saved, node: NodeId, token: &str)
         .iter()
         .map(|it| NodeId(it.id))
         .any(|id| configured.contains_key(&id) && !voters.contains_key(&id));
+
+    // Such a cluster has also forgotten whom its predecessors added and removed. A master in common shows that
+    // the settings are not those of a new site.
+    let are_of_predecessor = saved.state.index().0 >= limits::INHERITED_INDEXES
+        && configured.keys().ne(voters.keys())
+        && configured.iter().any(|(id, address)| voters.get(id) == Some(address));
     let are_outdated = are_founders
+        || are_of_predecessor
         || match configured.get(&node) {
             Some(own) => name_removed && voters.get(&node) == Some(own),
             None => voters.contains_key(&node),

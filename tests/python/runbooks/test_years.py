@@ -130,7 +130,7 @@ def test_all_addresses_change_at_once():
 
 def test_a_restored_cluster_loses_a_member_and_is_restored_again():
     with installed() as cluster:
-        for leaving in (None, 3):
+        for leaving in (None, 3, None):
             if leaving:
                 cluster.machines.pop(leaving).stop()
                 cluster(f"member remove {leaving}")

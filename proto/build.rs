@@ -2,7 +2,7 @@
 
 use std::{env, error::Error, fs, path::PathBuf};
 
-const FILES: [&str; 54] = [
+const FILES: [&str; 55] = [
     "proto/etcd/mvcc.proto",
     "proto/etcd/kv.proto",
     "proto/etcd/watch.proto",
@@ -55,6 +55,7 @@ const FILES: [&str; 54] = [
     "proto/quorate/v2/participants.proto",
     "proto/quorate/v2/collections.proto",
     "proto/quorate/v2/calls.proto",
+    "proto/quorate/v2/histories.proto",
     "proto/quorate/v2/peer.proto",
     "proto/quorate/v2/copies.proto",
 ];
@@ -63,7 +64,7 @@ const FILES: [&str; 54] = [
 const GROWING: &str = ".quorate.v2";
 
 /// Large and often absent: inline they would make every request and reply larger.
-const BOXED: [&str; 8] = [
+const BOXED: [&str; 9] = [
     ".quorate.v1.SourceConfig.upstream.mysql_tls",
     ".quorate.v1.JobSpecification.options",
     ".quorate.v1.Job.progress",
@@ -72,6 +73,7 @@ const BOXED: [&str; 8] = [
     ".quorate.v1.WorkerAssignment.source",
     ".quorate.v1.WorkerAssignment.bound",
     ".quorate.v2.ReplyTail.catalog",
+    ".quorate.v2.Envelope.body.history",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {

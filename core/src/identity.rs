@@ -17,6 +17,7 @@
 //!   greetings count.
 
 mod denials;
+pub(crate) mod histories;
 mod removed;
 mod waits;
 
@@ -32,6 +33,9 @@ use denials::{given_up, lost, other_storage};
 use prost::Message;
 use quorate_proto::v1::{self as pb, envelope::Body};
 use std::collections::{BTreeMap, BTreeSet};
+
+/// The end of every alarm about two histories, by which `doctor` recognizes them.
+pub const HISTORIES_RUNBOOK: &str = "see \"Two histories\" in docs/recovery.md";
 
 /// Whether a data directory takes part in the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -342,6 +346,12 @@ impl Identity {
             return Verdict::Nothing;
         }
         self.standing = DirectoryStatus::Denied(message);
+        Verdict::Deny
+    }
+
+    /// Excludes this directory, because another history continues in the place of its own.
+    pub(crate) fn fence(&mut self, reason: String) -> Verdict {
+        self.standing = DirectoryStatus::Denied(reason);
         Verdict::Deny
     }
 

@@ -130,6 +130,8 @@ pub(crate) fn of_envelope(envelope: &v2::Envelope) -> pb::Envelope {
             id: answer.id,
             reply: answer.reply.as_ref().and_then(|reply| reply.released.clone()),
         }),
+        // It promises nothing. A fence that follows from it is judged as any other loss of the vote.
+        Some(v2::envelope::Body::History(_)) => return envelope.head.clone().unwrap_or_default(),
         other => unreachable!("no oracle knows the message {other:?}"),
     };
     pb::Envelope { body: Some(body), ..envelope.head.clone().unwrap_or_default() }
@@ -150,6 +152,8 @@ pub(crate) fn of_input(input: &FullInput) -> Cow<'_, Input> {
                 None => Input::Request { key: *key, request },
             })
         }
+        // Only the tapes of real masters have these.
+        FullInput::History(_) | FullInput::Provenance(_) => Cow::Owned(Input::Peer(Box::default())),
         other => unreachable!("no oracle knows the input {other:?}"),
     }
 }

@@ -7,6 +7,7 @@ mod checks;
 mod collections;
 mod commands;
 mod directories;
+mod histories;
 mod hosts;
 mod imports;
 mod input;

@@ -86,6 +86,9 @@ pub const V2_LEVEL: u32 = 10;
 /// From this level on, entries and sessions hold a digest of each request, by which a reused request id is refused.
 pub const REQUEST_DIGESTS_LEVEL: u32 = 11;
 
+/// Masters whose programs know this level compare their histories, whatever the level of their cluster is.
+pub const HISTORIES_LEVEL: u32 = 11;
+
 /// The newest feature level that shipped programs know.
 pub const SHIPPED_LEVEL: u32 = 11;
 

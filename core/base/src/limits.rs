@@ -114,6 +114,14 @@ pub const MEMBER_CHANGES: usize = 16;
 pub const GIVEN_UP_DIRECTORIES: usize = 16;
 /// Removed members whose data directories are remembered; the first one removed is forgotten first.
 pub const FORMER_MEMBERS: usize = 64;
+/// How many ancestors of its cluster a master remembers, and how many masters and clusters with another history.
+pub const HISTORY_PEERS: usize = 32;
+/// How long the alarm about a master with another history outlasts the last contact with it.
+pub const HISTORY_ALARM: Duration = Duration::from_secs(5);
+/// A cluster counts as down after this many of its longest election timeouts without a leader.
+pub const HISTORY_ELECTIONS: u32 = 10;
+/// After this time, a new cluster counts as in use even if no key has changed.
+pub const HISTORY_UNUSED: Duration = Duration::from_secs(600);
 
 /// Executors at one time, below feature level 7.
 pub const EXECUTORS: usize = 10_000;
@@ -269,6 +277,8 @@ pub const PRIORITIES: core::ops::RangeInclusive<i32> = -100..=100;
 
 /// How many log indexes a restored cluster skips: more than the old cluster can have used since the snapshot.
 pub const INHERITED_INDEXES: u64 = 1 << 40;
+/// How many revisions a recovery skips when it drops entries: more than the entries of any log have made.
+pub const LOST_REVISIONS: u64 = 1_000_000_000;
 /// How many executor ids and lease ids a restored cluster skips.
 pub const INHERITED_IDS: u64 = 1_000_000;
 /// How many of the clients' ids a restored cluster skips. One entry may give out a million.

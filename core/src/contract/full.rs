@@ -19,6 +19,10 @@ pub enum FullInput {
     Peer(Box<v2::Envelope>),
     /// Like [`Input::RequestAs`]: the key that comes back with the reply, who asks if that is known, and what.
     Request(RequestKey, Option<Arc<pb::Caller>>, Box<v2::AddedRequest>),
+    /// The [history](crate::Node::history) of a master of another cluster.
+    History(Box<v2::History>),
+    /// What the driver has [stored](crate::Node::poll_provenance). It comes before all other inputs.
+    Provenance(Box<v2::Provenance>),
 }
 
 impl From<Input> for FullInput {

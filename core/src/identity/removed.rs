@@ -26,6 +26,11 @@ impl Identity {
         self.removed
     }
 
+    /// Whether a peer's directory was that of a member, until it was removed or replaced.
+    pub(crate) fn has_given_up(&self, peer: NodeId, storage: StorageId) -> bool {
+        self.newest_members().is_some_and(|members| gives_up(members, peer, storage))
+    }
+
     /// Why a directory that was given up serves nothing.
     #[must_use]
     pub fn removal(&self) -> Option<String> {

@@ -95,6 +95,10 @@ impl Node {
     /// Handles a message of `quorate.v2` from the network. Nothing about it is trusted.
     pub(super) fn added_peer(&mut self, envelope: v2::Envelope) {
         let (Some(head), Some(body)) = (envelope.head, envelope.body) else { return };
+        if let envelope::Body::History(other) = &body {
+            return self.history_received(&head, other);
+        }
+
         // A program of a lower level would not read the message at all.
         if self.config.level < V2_LEVEL || !self.admits_added(&head) {
             return;

@@ -19,6 +19,7 @@ mod diverged;
 mod fetch;
 mod follower_reads;
 mod forwarding;
+mod histories;
 mod keys;
 mod leading;
 mod level;
@@ -85,6 +86,7 @@ pub type Doubt = Divergence;
 pub struct Node {
     config: Config,
     identity: Identity,
+    histories: histories::Histories,
     raft: Raft,
     state: State,
     /// Set while this node leads.
@@ -186,6 +188,7 @@ impl Node {
         checkpoint_bytes: Option<u64>,
     ) -> Self {
         let members: std::collections::BTreeSet<_> = config.members.keys().copied().collect();
+        let histories = histories::Histories::new(&recovered);
         let own = (config.node, config.storage);
         let identity = Identity::new(own, members.clone(), config.joins, recovered.voters, config.level);
 
@@ -217,6 +220,7 @@ impl Node {
             raft: Raft::new(start, now.time),
             state: recovered.snapshot.map(|snapshot| snapshot.state).unwrap_or_default(),
             identity,
+            histories,
             lead: None,
             waiting: Waiting::new(seed),
             repeats,
@@ -316,7 +320,9 @@ impl Node {
         self.keep_off_disk();
 
         let late = self.stall_before(now.time);
+        let previous = self.now.time;
         self.now = Now { time: now.time.max(self.now.time), wall_ms: now.wall_ms };
+        self.track_service(previous);
         self.raft.begin_step(self.now.time);
         if let Some(lead) = &mut self.lead {
             lead.timestamps.pass(self.now.time);
@@ -346,6 +352,8 @@ impl Node {
         match input {
             FullInput::Released(input) => self.take(input),
             FullInput::Peer(envelope) => self.added_peer(*envelope),
+            FullInput::History(other) => self.meet(&other),
+            FullInput::Provenance(stored) => self.provenance_loaded(*stored),
             FullInput::Request(key, caller, request) => {
                 self.added_asked(waiting::Requester::Client(key), callers::Caller(caller), *request);
             }
@@ -367,6 +375,7 @@ impl Node {
             Input::PeerConnected(peer) => {
                 self.hello_at = self.now.time;
                 self.refusals.remove(&peer);
+                self.share_ancestors(peer);
             }
             Input::PeerRefused { peer, message } => {
                 if self.config.members.contains_key(&peer) {

@@ -31,6 +31,10 @@ impl Node {
             self.send(from, Lane::Control, farewell);
         }
 
+        if self.screens_out((from, storage), level, Some(&body)) {
+            return;
+        }
+
         let handshake = matches!(body, Body::Hello(_) | Body::Denied(_));
         if let Err(answer) = self.identity.admit(from, storage, handshake) {
             // A rejected answer is not answered, or two nodes would reject each other forever.
@@ -98,7 +102,7 @@ impl Node {
     }
 
     /// Whether a message is for this node, and from another one of its cluster.
-    fn is_addressed(&self, envelope: &pb::Envelope) -> bool {
+    pub(super) fn is_addressed(&self, envelope: &pb::Envelope) -> bool {
         let from = NodeId(envelope.from);
 
         // No master has the id 0, which means "nobody" in messages and on the disk: a vote for it would be forgotten in a restart.
@@ -130,6 +134,7 @@ impl Node {
         let storage = StorageId(head.storage);
 
         self.is_addressed(head)
+            && !self.screens_out((from, storage), head.level, None)
             && self.identity.admit(from, storage, false).is_ok()
             && self.listens_to(from, storage, head.level)
     }

@@ -8,17 +8,18 @@ impl Node {
     /// The faults that an operator should know of; empty if the node is healthy.
     #[must_use]
     pub fn alarms(&self) -> Vec<String> {
-        let refusals =
-            self.refusals.iter().map(|(peer, said)| format!("node {peer} refuses this node: {said}"));
+        let refusals = self.refusals.iter().filter(|(peer, _)| !self.history_explains(**peer));
+        let refusals = refusals.map(|(peer, said)| format!("node {peer} refuses this node: {said}"));
         let denials = self
             .identity
             .denials()
+            .filter(|(peer, _)| !self.history_explains(*peer))
             .map(|(peer, said)| format!("node {peer} does not hear this directory: {said}"));
         let space = self.state.alarms().filter(|alarm| alarm.kind() == pb::AlarmKind::Space);
         let space = space.map(|alarm| format!("node {} has no more room: {}", alarm.node, alarm.message));
 
         let alone = self.lacks_majority().filter(|_| self.alarm.is_none());
-        let identity = self.identity.waits_for().into_iter().chain(alone).chain(denials);
+        let identity = self.history_alarms().chain(self.identity.waits_for()).chain(alone).chain(denials);
 
         let raised =
             |node: NodeId| self.state.alarms().any(|alarm| diverged::reports_divergence(alarm, node));

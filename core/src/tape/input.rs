@@ -34,6 +34,8 @@ mod tag {
     pub(super) const REQUEST_AS: u8 = 19;
     pub(super) const ADDED_PEER: u8 = 20;
     pub(super) const ADDED_REQUEST: u8 = 21;
+    pub(super) const HISTORY: u8 = 22;
+    pub(super) const PROVENANCE: u8 = 23;
 }
 
 /// The size of what every step begins with: time, wall clock, and the input's number.
@@ -109,6 +111,16 @@ pub(super) fn push_full(into: &mut Vec<u8>, now: Now, input: &FullInput, chunks:
             into.put_u8(tag::ADDED_PEER);
             push_message(into, &**envelope);
         }
+        FullInput::History(history) => {
+            push_time(into, now);
+            into.put_u8(tag::HISTORY);
+            push_message(into, &**history);
+        }
+        FullInput::Provenance(provenance) => {
+            push_time(into, now);
+            into.put_u8(tag::PROVENANCE);
+            push_message(into, &**provenance);
+        }
         FullInput::Request(key, caller, request) => {
             push_time(into, now);
             push_head(into, tag::ADDED_REQUEST, &(key, caller.as_ref().map(|it| it.encode_to_vec())));
@@ -148,6 +160,8 @@ pub(super) fn parse(bytes: &Bytes, chunks: &mut Vec<Bytes>) -> Result<(Now, Full
         | tag::CHUNK_STORED
         | tag::CHUNK_REFUSED => parse_snapshot(*tag, rest, chunks)?.into(),
         tag::ADDED_PEER => FullInput::Peer(message(rest)?),
+        tag::HISTORY => FullInput::History(message(rest)?),
+        tag::PROVENANCE => FullInput::Provenance(message(rest)?),
         tag::ADDED_REQUEST => {
             let ((key, caller), tail): ((RequestKey, Option<Vec<u8>>), _) = front(&rest)?;
             let caller =

@@ -59,6 +59,8 @@ pub(crate) enum Work {
     CheckpointWanted,
     /// A request for what the node holds. One that serves nothing does not answer.
     Describe(oneshot::Sender<v2::CopyDescription>),
+    /// A request for the node's history, after it has judged itself against another one, if that is given.
+    History(Option<Box<v2::History>>, oneshot::Sender<v2::History>),
     /// A request for a copy of the state.
     Snapshot(oneshot::Sender<Result<Snapshot, pb::Refusal>>),
 }
@@ -252,6 +254,13 @@ impl Lanes {
         }
     }
 
+    /// Gives the node another master's history, if there is one, and returns its own. `None`: it has stopped.
+    pub(crate) async fn history(&self, other: Option<v2::History>) -> Option<v2::History> {
+        let (reply, own) = oneshot::channel();
+        self.urgent(Work::History(other.map(Box::new), reply)).await;
+        own.await.ok()
+    }
+
     /// Resolves when the driver has ended.
     pub(crate) async fn closed(&self) {
         self.control.closed().await;
@@ -351,10 +360,11 @@ fn peer_lane(envelope: &pb::Envelope) -> InputLane {
     }
 }
 
-/// Like [`peer_lane`]. No added message keeps the cluster together.
+/// Like [`peer_lane`].
 fn added_peer_lane(envelope: &v2::Envelope) -> InputLane {
     use v2::envelope::Body;
     match &envelope.body {
+        Some(Body::History(_)) => InputLane::Control,
         Some(Body::Forward(forward)) => forward.request.as_ref().map_or(InputLane::Request, added_lane),
         Some(Body::ForwardReply(forward)) => {
             reply_lane(forward.reply.as_ref().and_then(|it| it.released.as_ref()))

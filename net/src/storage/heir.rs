@@ -13,6 +13,7 @@ use super::{
     frames::{FrameWriter, SnapshotHeader},
     identity::{self, FORMAT, Identity},
     lineage::{self, ClusterOrigin},
+    provenance,
     record::Cursor,
     recycle,
     segment::{self, Checkpoint, Point, SegmentHeader},
@@ -200,6 +201,7 @@ fn give_names(disk: &dyn Disk, Decision { at, first_values }: Decision) -> Resul
             || snapshots::SnapshotStore::is_snapshot(&name)
             || values::parse_file_name(&name)
                 .is_some_and(|number| first_values == 0 || number < first_values.into())
+            || name == provenance::FENCED
             || recycle::is_spare(&name);
         if old && name != snapshot && name != segment {
             remove_if_there(disk, &name)?;

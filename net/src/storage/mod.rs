@@ -11,6 +11,7 @@
 //! * [`saved`], [`restore`], [`survivor`]: directories for a new cluster, made from a snapshot file or from a surviving directory.
 //!   [`heir`]: creating them atomically. [`lineage`]: where a cluster comes from. [`salvage`]: a survivor with lost values.
 //! * [`own`]: which files belong to a master. [`differs`]: a directory whose state differs from the majority's.
+//! * `provenance`: the ancestors of a cluster, and the mark of a fenced directory.
 //! * [`scrub`]: checking files that are no longer written. [`space`]: limits of disk space.
 //!
 //! # Guarantees
@@ -38,6 +39,7 @@ pub mod identity;
 pub mod inspect;
 pub mod lineage;
 pub mod own;
+pub(crate) mod provenance;
 pub mod record;
 pub mod recovery;
 pub mod recycle;

@@ -6,7 +6,7 @@ use super::{
     error::{DiskError, OpenError},
     heir,
     identity::{self, Identity, is_marked},
-    lineage, segment,
+    lineage, provenance, segment,
     snapshots::{self, SnapshotStore},
 };
 use std::io;
@@ -17,7 +17,7 @@ const KNOWN_ASIDE: [&str; 2] = ["joined.tmp", "founded.tmp"];
 /// Whether a file has a name that a master, or a command for it, gives only to unfinished files.
 #[must_use]
 pub fn is_aside(name: &str) -> bool {
-    [identity::FILE_ASIDE, differs::FILE_ASIDE].contains(&name)
+    [identity::FILE_ASIDE, differs::FILE_ASIDE, provenance::ANCESTRY_ASIDE].contains(&name)
         || KNOWN_ASIDE.contains(&name)
         || heir::is_aside(name)
         || snapshots::is_aside(name)
@@ -51,8 +51,10 @@ pub fn check(disk: &dyn Disk) -> Result<(), OpenError> {
         }
     }
 
-    if is_there(differs::FILE) && !is_there(identity::FILE) {
-        return Err(occupied(differs::FILE));
+    for file in [differs::FILE, provenance::FENCED, provenance::ANCESTRY] {
+        if is_there(file) && !is_there(identity::FILE) {
+            return Err(occupied(file));
+        }
     }
     Ok(())
 }

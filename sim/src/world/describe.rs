@@ -50,6 +50,10 @@ pub(crate) fn envelope(envelope: &pb::Envelope) -> String {
 
 /// A message of either package. With `added`, `released` is its outline.
 pub(super) fn either_envelope(released: &pb::Envelope, added: Option<&v2::Envelope>) -> String {
+    if added.is_some_and(|it| matches!(it.body, Some(v2::envelope::Body::History(_)))) {
+        return "history".to_owned();
+    }
+
     let package = if added.is_some() { " (v2)" } else { "" };
     format!("{}{package}", envelope(released))
 }

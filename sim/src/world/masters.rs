@@ -401,9 +401,11 @@ impl World {
 
     pub(super) fn envelope_arrives(&mut self, to: u8, from: u8, bytes: Bytes) {
         let at = usize::from(to);
-        if self.masters[at].node.is_none() || !self.network.open(Endpoint::Master(from), Endpoint::Master(to))
-        {
+        if !self.network.open(Endpoint::Master(from), Endpoint::Master(to)) {
             return;
+        }
+        if self.masters[at].node.is_none() {
+            return self.stray_hears(to, bytes);
         }
         let (envelope, added) = match Either::<pb::Envelope, v2::Envelope>::decode(bytes) {
             Ok(Either::Released(envelope)) => (envelope, None),

@@ -382,7 +382,7 @@ impl World {
         let master = &mut self.masters[usize::from(place)];
         // A directory that is in use keeps the members that it was told before. Some operators forget the option to join.
         let luck = draw(self.plan.seed, Purpose::Operator, &[id, self.time, 1]);
-        // If all of them did, they would found another cluster.
+        // If all of them did, they would found another cluster: see `stray`.
         let one = place == 0 && self.plan.masters.founding() > 1;
         let forgets = master.wiped && one && chance(luck, FORGETS_PPM);
         if master.disk.image.voters.is_empty() && master.node.is_none() && master.has_idle_disk() {

@@ -26,6 +26,7 @@ mod services;
 mod settle;
 mod states;
 pub(crate) mod steps;
+mod stray;
 mod ticks;
 mod values;
 
@@ -136,6 +137,7 @@ pub struct World {
     /// The machines that are repaired at the end, once that is decided.
     core: Option<CorePlan>,
     settling: bool,
+    stray: Option<stray::Stray>,
     /// How many clusters were given up.
     recoveries: u32,
     /// In a plan with users, the caller of all who do not log in.
@@ -229,6 +231,7 @@ impl World {
             takes_answer: None,
             core: None,
             settling: false,
+            stray: None,
             recoveries: 0,
             root: crate::users::root(&plan),
             looked_back: None,
@@ -526,7 +529,8 @@ impl World {
             } else if !late {
                 log::is_bounded(&mut self.ledger, node, master.id, &self.plan.masters);
             }
-            let alarms = node.alarms();
+            let mut alarms = node.alarms();
+            alarms.retain(|alarm| !self.reports_stray(alarm));
             let mut tolerated = self.tolerated(master, node);
             // The disk of a master outside of the core may stay stalled.
             let is_read_stalled =

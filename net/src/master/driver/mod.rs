@@ -39,7 +39,7 @@ use quorate_core::{
     types::{CallKey, NodeId, Now, RequestKey, Time},
     watch::Watches,
 };
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2};
 use std::{
     collections::{BTreeMap, VecDeque},
     pin::Pin,
@@ -66,6 +66,8 @@ pub(crate) struct Outlets {
     pub(crate) view: Arc<View>,
     /// Receives a message, once, if the node's state is found to differ from the majority's.
     pub(crate) diverged: Option<oneshot::Sender<String>>,
+    /// Receives the node's provenance whenever that has to be stored.
+    pub(crate) provenance: mpsc::UnboundedSender<v2::Provenance>,
 }
 
 /// Returns `None` while this process owns the log, and afterwards why it does not.
@@ -143,9 +145,12 @@ impl Driver {
         self.tape = tape;
     }
 
-    /// Runs until the node stops for good.
-    pub(crate) async fn run(mut self) -> StopReason {
+    /// Runs until the node stops for good. `stored`: the provenance in its data directory.
+    pub(crate) async fn run(mut self, stored: v2::Provenance) -> StopReason {
         self.drain();
+        if stored != v2::Provenance::default() {
+            self.feed(FullInput::Provenance(Box::new(stored)));
+        }
         let mut timer = Box::pin(rt::sleep_until(Instant::now()));
 
         loop {
@@ -249,6 +254,12 @@ impl Driver {
             Work::CheckpointWanted => self.feed_values(Node::feed_checkpoint_wanted),
             Work::Describe(reply) if self.node.is_serving() => drop(reply.send(copies::describe(&self.node))),
             Work::Describe(_) => {}
+            Work::History(other, reply) => {
+                if let Some(other) = other {
+                    self.feed(FullInput::History(other));
+                }
+                drop(reply.send(self.node.history()));
+            }
             // Takes constant time: the copy shares its data with the state.
             Work::Snapshot(reply) => drop(reply.send(self.node.snapshot())),
         }
@@ -309,6 +320,10 @@ impl Driver {
         }
         while let Some(work) = self.node.poll_cold_work() {
             self.own.extend(self.cold_readers.start(work).map(Work::Cold));
+        }
+
+        if let Some(provenance) = self.node.poll_provenance() {
+            drop(self.outlets.provenance.send(provenance));
         }
 
         let leader = self.node.raft().leader().map_or(0, |leader| leader.0);

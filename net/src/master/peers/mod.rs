@@ -25,7 +25,7 @@ use futures::{
     stream,
 };
 use quorate_core::{Input, types::NodeId};
-use quorate_proto::v2;
+use quorate_proto::v2::{self, histories_client::HistoriesClient};
 use std::{pin::pin, sync::Arc};
 use tonic::{Request, Status, Streaming, client::Grpc, codegen::http::uri::PathAndQuery};
 
@@ -91,6 +91,7 @@ impl Link {
             });
             self.tell(&why, &mut last_logged, &mut away);
             if why.code() == tonic::Code::FailedPrecondition {
+                timeout(self.credentials.patience(PEER_SILENCE), self.compare_histories()).await;
                 let refused = Input::PeerRefused { peer: self.peer, message: describe(&why) };
                 if !self.lanes.control(refused).await {
                     return;
@@ -111,6 +112,19 @@ impl Link {
                 () = rt::sleep(backoff - PEER_BACKOFF_MIN) => backoff = (backoff * 2).min(PEER_BACKOFF_MAX),
             }
         }
+    }
+
+    /// Lets this node and a peer that has refused it judge each other. The next refusal repeats a failed call.
+    async fn compare_histories(&self) -> Option<()> {
+        let mut peer = HistoriesClient::new(self.credentials.channel(&self.address, PEER_CONNECT).ok()?);
+        let mut own = self.lanes.history(None).await?;
+
+        // The second call tells the peer what this node has concluded from the first.
+        for _ in 0..2 {
+            let other = peer.compare(own).await.ok()?.into_inner();
+            own = self.lanes.history(Some(other)).await?;
+        }
+        Some(())
     }
 
     /// Listens to the peer until it is lost, and returns why.

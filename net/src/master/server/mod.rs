@@ -4,6 +4,7 @@ mod client_port;
 mod disk;
 mod diverged;
 mod failures;
+mod provenance;
 mod rebuild;
 mod repair;
 #[cfg(not(madsim))]
@@ -39,7 +40,8 @@ use crate::{
         lanes::lanes,
         peers::{Directory, Links},
         services::{
-            Api, CopiesService, HealthService, OverviewService, PeerService, ValuesService, port::Port,
+            Api, CopiesService, HealthService, HistoriesService, OverviewService, PeerService, ValuesService,
+            port::Port,
         },
         takeover::TakeoverService,
         tape::TapeSource,
@@ -73,7 +75,10 @@ use quorate_proto::{
         takeover_server::TakeoverServer, tenants_server::TenantsServer, timestamps_server::TimestampsServer,
         users_server::UsersServer, values_server::ValuesServer, workers_server::WorkersServer,
     },
-    v2::{self, doctor_server::DoctorServer, state_copies_server::StateCopiesServer},
+    v2::{
+        self, doctor_server::DoctorServer, histories_server::HistoriesServer,
+        state_copies_server::StateCopiesServer,
+    },
 };
 
 use std::{
@@ -162,6 +167,8 @@ pub struct RunningNode {
     driver: JoinHandle<StopReason>,
     /// Receives a message if the node's state is found to differ from the majority's.
     divergence: Option<oneshot::Receiver<String>>,
+    /// Receives the node's provenance whenever that has to be stored.
+    provenances: Option<mpsc::UnboundedReceiver<v2::Provenance>>,
     /// The named tasks and threads that use the data directory. Each resolves when it has ended.
     disk_users: Vec<(&'static str, Finished)>,
     tape: Option<Finished>,
@@ -196,7 +203,7 @@ pub fn start_node_with<L: LogWriter, S: SnapshotFiles>(
     parts: NodeParts<L, S>,
     security: Security,
 ) -> Result<RunningNode, ServerError> {
-    assemble(parts, None, security, PortLimits::CLIENTS)
+    assemble(parts, None, security, PortLimits::CLIENTS, v2::Provenance::default())
 }
 
 /// Like [`start_node_with`]. With the lease of external mode, the node stops when that ends.
@@ -210,7 +217,13 @@ pub fn start_node_under<L: LogWriter, S: SnapshotFiles>(
     parts: NodeParts<L, S>,
     security: Security,
 ) -> Result<RunningNode, ServerError> {
-    assemble(parts, lease.map(super::metastore::Lease::tenure), security, PortLimits::CLIENTS)
+    assemble(
+        parts,
+        lease.map(super::metastore::Lease::tenure),
+        security,
+        PortLimits::CLIENTS,
+        v2::Provenance::default(),
+    )
 }
 
 /// Starts the threads, the servers and the driver of a node. `tenure` is given in external mode.
@@ -219,6 +232,7 @@ fn assemble<L: LogWriter, S: SnapshotFiles>(
     tenure: Option<Tenure>,
     security: Security,
     client_limits: PortLimits,
+    stored: v2::Provenance,
 ) -> Result<RunningNode, ServerError> {
     let [to_peers, to_executors] =
         [&security.to_peers, &security.to_executors].map(|tls| Credentials::from(tls.clone()));
@@ -289,10 +303,23 @@ fn assemble<L: LogWriter, S: SnapshotFiles>(
     let (tell, divergence) = oneshot::channel();
     let diverged = Some(tell);
     let divergence = Some(divergence);
+    let (provenance, provenances) = mpsc::unbounded_channel();
     let snapshots = snapshot_work;
     let view = Arc::clone(handle.view());
-    let outlets =
-        Outlets { writes, saves, snapshots, peers, changes, channels, lanes, leader, work, view, diverged };
+    let outlets = Outlets {
+        writes,
+        saves,
+        snapshots,
+        peers,
+        changes,
+        channels,
+        lanes,
+        leader,
+        work,
+        view,
+        diverged,
+        provenance,
+    };
 
     let now = clock.now();
     let start = StartRef { config: &config, recovered: &recovered, seed, now };
@@ -314,8 +341,9 @@ fn assemble<L: LogWriter, S: SnapshotFiles>(
 
     Ok(RunningNode {
         handle,
-        driver: rt::spawn(driver.run()),
+        driver: rt::spawn(driver.run(stored)),
         divergence,
+        provenances: Some(provenances),
         disk_users,
         tape,
         servers,
@@ -348,7 +376,7 @@ impl RunningNode {
     }
 
     /// Starts the tasks that look after the node's data directory: they watch its free space, search it for damage, repair its
-    /// value files, record a divergence in it, and log the node's alarms.
+    /// value files, record a divergence or a fence in it, and log the node's alarms.
     ///
     /// # Errors
     /// The system cannot start a thread.
@@ -365,6 +393,9 @@ impl RunningNode {
         }
         if let Some(found) = self.divergence.take() {
             self.spawn("noting a divergence", diverged::remember(Arc::clone(&disk), found));
+        }
+        if let Some(changes) = self.provenances.take() {
+            self.spawn("storing the provenance", provenance::keep(Arc::clone(&disk), changes, self.handle()));
         }
         self.spawn("watching disk space", space::watch(disk, space, self.handle()));
         self.spawn("telling troubles", troubles::tell(self.handle()));
@@ -438,6 +469,7 @@ fn peer_services(overview: &OverviewService, node: &NodeHandle, takeover: Takeov
     Routes::default()
         .add_service(PeerService::new(node.clone()))
         .add_service(DiscoveryServer::new(api.clone()))
+        .add_service(HistoriesServer::new(HistoriesService(node.clone())))
         .add_service(TakeoverServer::new(takeover))
         .add_service(StateCopiesServer::new(CopiesService::new(node.clone())))
         .add_service(ValuesServer::new(ValuesService(node.clone())).max_decoding_message_size(BATCH_BYTES))

@@ -18,7 +18,7 @@ use crate::{
     },
     storage::{
         Disk, FileDisk, Identity, OpenError, SpaceLimits, Storage, StorageOptions, ValueMemory, directory,
-        lineage::ClusterOrigin, others_may_read,
+        lineage::ClusterOrigin, others_may_read, provenance,
     },
     tls::Acceptor,
 };
@@ -27,6 +27,7 @@ use quorate_core::{
     contract::{LogBytes, Recovered},
     types::StorageId,
 };
+use quorate_proto::v2::Provenance;
 use std::{
     num::NonZeroU32,
     path::{Path, PathBuf},
@@ -209,7 +210,7 @@ async fn start_parts(
         opened = open().await;
     }
 
-    let Opened { origin, mut log, recovered } = opened.ok_or(ServerError::Panicked)??;
+    let Opened { origin, provenance, mut log, recovered } = opened.ok_or(ServerError::Panicked)??;
     core.cluster = log.identity().cluster;
     core.storage = log.identity().storage;
     tracing::info!(
@@ -225,7 +226,7 @@ async fn start_parts(
     let scrubbed = log.snapshots();
     let parts =
         NodeParts { config, recovered, seed, log, helper, snapshots, peer_listener, client_listener, tape };
-    let mut node = assemble(parts, metastore.map(Metastore::tenure), security, client_limits)?;
+    let mut node = assemble(parts, metastore.map(Metastore::tenure), security, client_limits, provenance)?;
     probes.into_iter().for_each(|listener| node.serve_probes(listener));
 
     if let Some(origin) = origin {
@@ -245,6 +246,7 @@ fn make_tape(options: TapeOptions) -> Result<Option<Box<dyn TapeSource>>, Server
 struct Opened {
     /// Set if the cluster was restored or recovered from another one.
     origin: Option<ClusterOrigin>,
+    provenance: Provenance,
     log: Storage,
     recovered: Recovered,
 }
@@ -282,7 +284,12 @@ fn open(
     value_memory: Option<ValueMemory>,
 ) -> Result<Opened, OpenError> {
     let (log, recovered) = directory::open_with_values(Arc::clone(disk), identity, options, value_memory)?;
-    Ok(Opened { origin: ClusterOrigin::load(&**disk)?, log, recovered })
+    Ok(Opened {
+        origin: ClusterOrigin::load(&**disk)?,
+        provenance: provenance::load(&**disk)?,
+        log,
+        recovered,
+    })
 }
 
 async fn listen(

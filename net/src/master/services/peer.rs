@@ -14,6 +14,7 @@ use crate::{
 };
 use futures::{StreamExt, future::BoxFuture};
 use quorate_core::{
+    identity::HISTORIES_RUNBOOK,
     limits::PEER_MESSAGE_BYTES,
     types::{ClusterId, NodeId},
 };
@@ -193,9 +194,10 @@ fn check(message: &PeerMessage, me: &Identity, former: Option<ClusterId>) -> Res
         let theirs = envelope.cluster;
         let from = envelope.from;
         if former == Some(ClusterId(theirs)) {
+            // Which side continues is decided by the comparison of histories that follows this refusal.
             return wrong(format!(
-                "cluster {theirs:016x} was given up: node {} goes on with its state as cluster {}, without the directory of node \
-                 {from}; stop node {from}, add it to the new cluster, and start it with an empty directory and --join",
+                "node {} is of cluster {}, which was restored or recovered from cluster {theirs:016x} of node {from}; \
+                 {HISTORIES_RUNBOOK}",
                 me.node, me.cluster
             ));
         }
@@ -263,10 +265,10 @@ mod tests {
     }
 
     #[test]
-    fn a_member_of_the_cluster_before_a_recovery_is_told_to_join_the_new_one() {
+    fn a_member_of_the_cluster_before_a_recovery_is_pointed_to_the_runbook() {
         let status = checked(&pb::Envelope { cluster: 6, ..envelope() }).unwrap_err();
         assert_eq!(status.code(), tonic::Code::FailedPrecondition);
-        assert!(status.message().contains("given up") && status.message().contains("--join"), "{status}");
+        assert!(status.message().ends_with(HISTORIES_RUNBOOK), "{status}");
     }
 
     #[test]

@@ -10,7 +10,7 @@ use std::sync::LazyLock;
 use tonic_reflection::pb as reflection;
 
 /// The services that the client port does not serve.
-const OF_OTHER_PORTS: [&str; 9] = [
+const OF_OTHER_PORTS: [&str; 10] = [
     "quorate.v1.BrokerService",
     "quorate.v1.ExecutorOutput",
     "quorate.v1.Peer",
@@ -19,6 +19,7 @@ const OF_OTHER_PORTS: [&str; 9] = [
     "quorate.v1.Values",
     "quorate.v1.ExecutorService",
     "quorate.v2.Executor",
+    "quorate.v2.Histories",
     "quorate.v2.StateCopies",
 ];
 

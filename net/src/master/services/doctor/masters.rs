@@ -1,6 +1,7 @@
 //! Judges the masters by their reports.
 
 use super::findings::Findings;
+use quorate_core::identity::HISTORIES_RUNBOOK;
 use quorate_proto::v1::{self as pb, MemberPart};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -23,6 +24,17 @@ pub(super) struct Master {
     pub(super) clock_off_ms: Option<u64>,
 }
 
+impl Master {
+    /// Its status, unless another data directory than the member's responds at its address.
+    fn as_member(&self) -> Option<&pb::StatusReply> {
+        self.report.status.as_ref().filter(|it| [0, it.storage].contains(&self.member.storage))
+    }
+}
+
+fn history_alarms(status: &pb::StatusReply) -> impl Iterator<Item = &str> {
+    status.alarms.iter().filter_map(|alarm| alarm.strip_suffix(HISTORIES_RUNBOOK)?.strip_suffix("; "))
+}
+
 fn statuses(masters: &[Master]) -> impl Iterator<Item = &pb::StatusReply> {
     masters.iter().filter_map(|it| it.report.status.as_ref())
 }
@@ -30,8 +42,7 @@ fn statuses(masters: &[Master]) -> impl Iterator<Item = &pb::StatusReply> {
 /// How many more voters may fail. `None`: there is no majority.
 pub(super) fn spare_voters(masters: &[Master]) -> Option<usize> {
     let voters = Vec::from_iter(masters.iter().filter(|it| it.member.part() == MemberPart::Voter));
-    let voting =
-        voters.iter().filter_map(|it| it.report.status.as_ref()).filter(|it| it.role() != pb::Role::NoVote);
+    let voting = voters.iter().filter_map(|it| it.as_member()).filter(|it| it.role() != pb::Role::NoVote);
     voting.count().checked_sub(voters.len() / 2 + 1)
 }
 
@@ -40,11 +51,22 @@ pub(super) fn longest_uptime_ms(masters: &[Master]) -> u64 {
 }
 
 pub(super) fn has_leader(masters: &[Master]) -> bool {
-    spare_voters(masters).is_some() && statuses(masters).any(|it| it.role() == pb::Role::Leader)
+    spare_voters(masters).is_some()
+        && masters.iter().filter_map(Master::as_member).any(|it| it.role() == pb::Role::Leader)
 }
 
 /// `own` is the examining master, and `wall_ms` its clock.
 pub(super) fn examine(findings: &mut Findings, masters: &[Master], own: u64, wall_ms: u64) {
+    for cause in BTreeSet::from_iter(statuses(masters).flat_map(history_alarms)) {
+        findings.critical("two-histories", cause.to_owned(), HISTORIES_RUNBOOK);
+    }
+    // The members that such a master knows are not those of the cluster, so advice about them would mislead.
+    let is_stray =
+        |it: &pb::StatusReply| it.role() == pb::Role::NoVote && history_alarms(it).next().is_some();
+    if statuses(masters).any(|it| it.node == own && is_stray(it)) {
+        return findings.skip("the masters", "ask one of the cluster that continues");
+    }
+
     majority(findings, masters);
     alarms(findings, masters);
     programs(findings, masters);
@@ -103,13 +125,16 @@ fn majority(findings: &mut Findings, masters: &[Master]) {
 fn alarms(findings: &mut Findings, masters: &[Master]) {
     let mut reporters = BTreeMap::<_, Vec<_>>::new();
     for status in statuses(masters) {
+        if status.role() == pb::Role::NoVote && history_alarms(status).next().is_some() {
+            continue;
+        }
         if status.role() == pb::Role::NoVote && !status.alarms.is_empty() {
             let id = status.node;
             findings.critical("no-vote", format!("master {id} does not vote: {}", status.alarms.join("; ")), &format!("if its directory is lost or wrong, run `quorate member replace {id}`, and go on with \"A lost disk\" in docs/recovery.md"));
             continue;
         }
 
-        for alarm in &status.alarms {
+        for alarm in status.alarms.iter().filter(|it| !it.ends_with(HISTORIES_RUNBOOK)) {
             reporters.entry(alarm).or_default().push(status.node.to_string());
         }
     }

@@ -1,0 +1,153 @@
+//! The only founder of a cluster that has grown starts with an empty directory and its old settings, so it
+//! bootstraps a second cluster with the same id.
+//!
+//! The oracles follow one log, so this *stray* is not among the masters. It responds at the founder's address while
+//! the real founder is down. The oracles see all that it does to the others, and it is judged here.
+//!
+//! Few plans grow from a single master, so in every plan with spare masters the first one counts as that founder.
+
+use super::World;
+use crate::{
+    draw::{Purpose, draw},
+    endpoint::Endpoint,
+    event::Event,
+    oracle::Rule,
+    outline,
+    plan::founders::member,
+    time::MILLISECOND,
+    wire::{self, Either},
+};
+use bytes::Bytes;
+use core::time::Duration;
+use quorate_core::{
+    Config, FullInput, FullOutput, Input, Node, Output,
+    contract::Recovered,
+    level::HISTORIES_LEVEL,
+    types::{NodeId, Now, StorageId, Time},
+};
+use quorate_proto::{v1 as pb, v2};
+
+const FOUNDER: u8 = 0;
+/// Above the ids of all other directories.
+const STRAY_STORAGE: u64 = 1 << 60;
+
+/// A node whose disk takes no time, and whose clock advances only with its inputs.
+#[derive(Clone, Debug)]
+pub(super) struct Stray {
+    node: Node,
+    now: Now,
+    /// The run of the real founder after which it has started.
+    run: u64,
+}
+
+impl Stray {
+    /// Returns the messages that the node sends: each one's outline, and its bytes.
+    fn step(&mut self, after: Duration, input: FullInput) -> Vec<(pb::Envelope, Bytes)> {
+        self.now.time = self.now.time + after;
+        let mut inputs = vec![input];
+        let mut sent = Vec::new();
+
+        loop {
+            while let Some(output) = self.node.poll_full() {
+                let (envelope, added) = match output {
+                    FullOutput::Released(Output::Send { envelope, .. }) => (*envelope, None),
+                    FullOutput::Send { envelope, .. } => (outline::of_envelope(&envelope), Some(*envelope)),
+                    FullOutput::Released(Output::Write(write)) => {
+                        inputs.insert(0, Input::WriteDone { io: write.io }.into());
+                        continue;
+                    }
+                    _ => continue,
+                };
+                let bytes = wire::encode(&envelope, added.as_ref());
+                sent.push((envelope, bytes));
+            }
+
+            let Some(input) = inputs.pop() else { return sent };
+            self.node.step_full(self.now, input);
+        }
+    }
+}
+
+impl World {
+    /// The stray of the founder's present downtime. Half of them have one, until the faults end.
+    fn take_stray(&mut self) -> Option<Stray> {
+        let run = self.masters[usize::from(FOUNDER)].run;
+        let luck = draw(self.plan.seed, Purpose::Operator, &[STRAY_STORAGE, run]);
+        let has_faults = self.time < self.plan.duration_ms * MILLISECOND && self.recoveries == 0;
+        if !has_faults
+            || luck.is_multiple_of(2)
+            || self.plan.masters.program(FOUNDER.into()) < HISTORIES_LEVEL
+        {
+            return None;
+        }
+
+        self.stray.take().filter(|it| it.run == run).or_else(|| {
+            let members = [member(FOUNDER.into())].into();
+            let config =
+                Config { storage: StorageId(STRAY_STORAGE + run), members, ..self.plan.config_of(FOUNDER) };
+            let now = Now { time: Time(1), wall_ms: 1 };
+            let mut stray =
+                Stray { node: Node::full(config, Recovered::default(), luck, now, None), now, run };
+
+            // The first contact comes before or after it has elected itself.
+            for _ in 0..luck % 3 {
+                stray.step(self.timing.election_max, Input::Deadline.into());
+            }
+            Some(stray)
+        })
+    }
+
+    /// Whether an alarm truly reports a stray. It outlasts the stray by some seconds.
+    pub(super) fn reports_stray(&self, alarm: &str) -> bool {
+        self.stray.is_some() && alarm.starts_with("node 1 has another history")
+    }
+
+    /// A message arrives at the address of a master that is down.
+    pub(super) fn stray_hears(&mut self, place: u8, bytes: Bytes) {
+        if place != FOUNDER || self.plan.masters.founders == 0 || !self.known_to_all() {
+            return;
+        }
+        let (Some(mut stray), Ok(message)) = (self.take_stray(), Either::<_, v2::Envelope>::decode(bytes))
+        else {
+            return;
+        };
+
+        let is_told = stray.node.state().members().is_some()
+            && matches!(&message, Either::Added(v2::Envelope { body: Some(v2::envelope::Body::History(it)), .. })
+                if it.members.is_some());
+        let input = match message {
+            Either::Released(envelope) => Input::Peer(Box::new(envelope)).into(),
+            Either::Added(envelope) => FullInput::Peer(Box::new(envelope)),
+        };
+        let mut sent = stray.step(self.timing.heartbeat, input);
+
+        let raft = stray.node.raft();
+        let only_greets =
+            sent.iter().all(|(it, _)| matches!(it.body, None | Some(pb::envelope::Body::Hello(_))));
+        self.ledger.hold(
+            Rule::NoVoteWiped,
+            only_greets && raft.leader().is_none_or(|it| it == NodeId(1)),
+            || "a founder that has bootstrapped again takes part in another history".to_owned(),
+        );
+        self.ledger.hold(Rule::NoVoteWiped, !is_told || !raft.has_vote(), || {
+            "a founder that has bootstrapped again has met its cluster, and is not fenced".to_owned()
+        });
+        if is_told {
+            self.count("stray founder fenced");
+        }
+
+        sent.extend(stray.step(Duration::ZERO, Input::Deadline.into()));
+        self.stray = Some(stray);
+        for (envelope, bytes) in sent {
+            let to = (envelope.to - 1) as u8;
+            let kind = super::describe::kind(&envelope);
+            self.line(Endpoint::Master(FOUNDER), "stray", || format!("-> {} {kind:?}", envelope.to));
+
+            let times =
+                self.network.send(self.time, Endpoint::Master(FOUNDER), Endpoint::Master(to), 0, kind);
+            for time in times.into_iter().flatten() {
+                self.queue.push(time, Event::Envelope { to, from: FOUNDER, bytes: bytes.clone() });
+            }
+        }
+    }
+}

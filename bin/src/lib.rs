@@ -24,7 +24,9 @@ mod service_manager;
 #[must_use]
 pub fn main() -> std::process::ExitCode {
     process::take_name();
-    let code = cli::main();
+
+    // The message of a panic waits in the queue of stderr like any other.
+    let ended = std::panic::catch_unwind(cli::main);
     output::stderr::finish();
-    code
+    ended.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }

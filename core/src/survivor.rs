@@ -4,10 +4,13 @@ use crate::{
     codec::CodecError,
     contract::Recovered,
     entry::{HardState, LogPosition, Voters},
+    limits::LOST_REVISIONS,
     state::{InheritError, RecoveryBlocker, RestoreParams, State},
     types::{ClusterId, Index, NodeId, StorageId, Term},
 };
 use quorate_proto::v1 as pb;
+
+pub use crate::state::poison::command_kind;
 
 /// The content of a data directory, with its whole log applied.
 #[derive(Clone, Debug)]
@@ -116,6 +119,32 @@ impl RecoverySource {
     /// # Errors
     /// If a number would overflow.
     pub fn alone(self, configured: ClusterId, storage: StorageId) -> Result<RestoredCluster, InheritError> {
+        self.alone_with(configured, storage, RestoreParams { revisions: 0, sessions: true, alone: None })
+    }
+
+    /// Like [`alone`](Self::alone), for a log whose end was dropped. It skips the revisions that clients may have
+    /// seen, and ends all sessions, because a client would otherwise retry a dropped request.
+    ///
+    /// # Errors
+    /// If a number would overflow.
+    pub fn alone_after_cut(
+        self,
+        configured: ClusterId,
+        storage: StorageId,
+    ) -> Result<RestoredCluster, InheritError> {
+        self.alone_with(
+            configured,
+            storage,
+            RestoreParams { revisions: LOST_REVISIONS, sessions: false, alone: None },
+        )
+    }
+
+    fn alone_with(
+        self,
+        configured: ClusterId,
+        storage: StorageId,
+        params: RestoreParams,
+    ) -> Result<RestoredCluster, InheritError> {
         let Self { node, cluster: old, hard_state, last, state, .. } = self;
         let known = state.members().and_then(|members| members.get(node)).cloned();
         let alone = pb::MemberRecord {
@@ -125,7 +154,7 @@ impl RecoverySource {
             given_up: Vec::new(),
             ..known.unwrap_or_default()
         };
-        let state = state.inherited(&RestoreParams { revisions: 0, sessions: true, alone: Some(alone) })?;
+        let state = state.inherited(&RestoreParams { alone: Some(alone), ..params })?;
 
         // The new cluster's id depends on the storage id: two directories that are recovered separately become two clusters, even
         // if they hold the same.

@@ -373,3 +373,35 @@ fn recovery_refuses_learners_and_damaged_directories() {
     let empty = Directory::new();
     recover(empty.path(), 1, &["--dry-run"]).refused(1, &["identity", "no data directory of a master"]);
 }
+
+#[test]
+fn a_recovery_before_an_entry_drops_it_reuses_no_number_and_keeps_the_old_files() {
+    let mut cluster = Cluster::start(Options { masters: 1, ..Options::default() });
+    cluster.cli().run(&["kv", "put", "w/kept", "1"]).ok();
+    let index = |cluster: &Cluster| cluster.status(1).unwrap()["applied_index"].as_u64().unwrap();
+    let before = (index(&cluster) + 1).to_string();
+    let seen = cluster.cli().json(&["kv", "put", "w/dropped", "1"]);
+    let last = index(&cluster);
+    cluster.master(1).kill();
+
+    let data = cluster.data(1);
+    recover(&data, 1, &["--before", "9999", "--dry-run"]).refused(1, &["9999", "the log ends at"]);
+    let listed = parsed(&recover(&data, 1, &["--before", &before, "--dry-run"]).ok());
+    let old_files = Path::new(listed["dropped"]["old_files"].as_str().unwrap());
+    assert!(listed["dropped"]["entries"].to_string().contains("Put") && !old_files.exists(), "{listed}");
+    recover(&data, 1, &["--before", &before, "--force-new-cluster", "--yes"]).ok();
+    recover(&data, 1, &["--before", &before, "--dry-run"]).refused(1, &["the snapshot includes"]);
+
+    cluster.master(1).start();
+    assert_eq!(Vec::from_iter(cluster.keys("w/").into_keys()), ["w/kept"]);
+    let later = cluster.cli().json(&["kv", "put", "w/later", "1"]);
+    assert!(later["revision"].as_u64() > seen["revision"].as_u64() && index(&cluster) > last, "{later}");
+
+    cluster.master(1).kill();
+    let aside = data.with_extension("old");
+    fs::rename(old_files, &aside).unwrap();
+    fs::remove_dir_all(&data).unwrap();
+    fs::rename(&aside, &data).unwrap();
+    cluster.master(1).start();
+    assert_eq!(Vec::from_iter(cluster.keys("w/").into_keys()), ["w/dropped", "w/kept"]);
+}

@@ -1,5 +1,7 @@
 //! `quorate recover`: makes a cluster of one master from a surviving data directory.
 
+mod dropping;
+
 use crate::{
     cluster::storage::{
         Disk, FileDisk, Identity, OpenError, differs, heir,
@@ -16,7 +18,10 @@ use crate::{
     output::{self, Format, records},
 };
 use clap::Args;
-use quorate_core::{state, types::StorageId};
+use quorate_core::{
+    state,
+    types::{Index, StorageId},
+};
 use quorate_proto::v1 as pb;
 use serde_json::{Value, json};
 use std::{
@@ -26,7 +31,7 @@ use std::{
 };
 
 const EXAMPLES: &str = "\
-Only when a majority of the masters is lost for good. As long as one of them can come back, mend that one instead: what only \
+Only when a majority of the masters is lost for good, or an entry crashes all of them. As long as one of them can come back, mend that one instead: what only \
 the lost masters held is lost for ever with this.
 
 Examples:
@@ -37,7 +42,9 @@ Examples:
   Then start it as before, and let it grow:
     quorate member add 2 --peer 127.0.0.1:7712 --client 127.0.0.1:7711
     quorate server --node 2 --join 127.0.0.1:7701 --data-dir ./new-2
-    quorate member promote 2";
+    quorate member promote 2
+  If every master crashes at entry 1204, list what a recovery without that entry and the later ones would drop:
+    quorate recover --data-dir ./master-1 --node 1 --before 1204 --dry-run";
 
 /// Makes a master whose cluster has lost its majority for good a cluster of one.
 #[derive(Debug, Args)]
@@ -67,6 +74,9 @@ pub(super) struct RecoverArgs {
     /// Go on without the keys whose values are damaged, which --dry-run lists
     #[arg(long)]
     accept_loss: bool,
+    /// Drop the log entry with this index and all later ones; the old files are kept in a subdirectory
+    #[arg(long, value_name = "INDEX", value_parser = clap::value_parser!(u64).range(1..))]
+    before: Option<u64>,
 }
 
 impl From<SurvivorError> for Failure {
@@ -116,7 +126,7 @@ impl RecoverArgs {
             return finished(&directory, &*disk, format);
         }
 
-        let salvage = Salvage::of(&disk)?;
+        let salvage = dropping::examine(&disk, self.before.map(Index))?;
         let found = salvage.survivor.identity.node.0;
         if found != node {
             return Err(Failure::refused(format!(
@@ -146,6 +156,9 @@ impl RecoverArgs {
         self.confirm(&directory, &salvage, format)?;
 
         let storage = StorageId(random_id()?);
+        if !salvage.survivor.dropped().is_empty() {
+            dropping::keep_old_files(&directory, &*disk, &salvage.survivor)?;
+        }
         let made = salvage.clone().recover(&*disk, storage, self.not_a_voter)?;
         report(&directory, &salvage, Some(made), format)
     }
@@ -196,7 +209,7 @@ fn report(
     format: Format,
 ) -> Result<(), Failure> {
     if format == Format::Json {
-        return output::json(&as_json(salvage, made));
+        return output::json(&as_json(directory, salvage, made));
     }
 
     let mut lines = describe(directory, salvage);
@@ -265,6 +278,7 @@ fn describe(directory: &Path, salvage: &Salvage) -> Vec<String> {
             format!("torn: {} from byte {} on, which a start passes over", torn.file, torn.offset)
         }),
     );
+    lines.extend(dropping::describe(directory, survivor));
     lines.extend(losses(salvage));
     lines.extend(salvage.check().err().map(|unfit| format!("unfit: {unfit}")));
     lines.extend(survivor.differs.as_ref().map(|said| format!("unfit: its file `differs` says: {said}")));
@@ -285,7 +299,7 @@ fn losses(salvage: &Salvage) -> Vec<String> {
     lines
 }
 
-fn as_json(salvage: &Salvage, made: Option<Identity>) -> Value {
+fn as_json(directory: &Path, salvage: &Salvage, made: Option<Identity>) -> Value {
     let survivor = &salvage.survivor;
     let Survivor { identity, held, snapshot, torn, .. } = survivor;
     let state::RecoverySource { hard_state, last, state, .. } = held;
@@ -307,6 +321,7 @@ fn as_json(salvage: &Salvage, made: Option<Identity>) -> Value {
         "lost_values": salvage.lost_values,
         "lost_keys": Vec::from_iter(salvage.lost_keys.iter().map(|key| key.escape_ascii().to_string())),
         "lost_entries": salvage.lost_entries.as_ref().map(|it| json!({ "first": it.start().0, "last": it.end().0 })),
+        "dropped": dropping::as_json(directory, survivor),
         "recovered": made.map(|made| json!({
             "cluster": records::hex(made.cluster.0), "storage": records::hex(made.storage.0),
         })),

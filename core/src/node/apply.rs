@@ -10,7 +10,7 @@ use crate::{
     mark::{self, CoverageMark},
     point::Failpoint,
     raft::log::entry_bytes,
-    state::{ApplyContext, FullApplied, RecordKey, StateHash, missing_value},
+    state::{ApplyContext, FullApplied, RecordKey, StateHash, missing_value, poison::naming_panics},
     types::{Index, JobId, NodeId},
 };
 use std::collections::BTreeSet;
@@ -46,7 +46,7 @@ impl Node {
             }
 
             let Some(entry) = self.raft.entry(index).cloned() else { break };
-            self.apply(&entry, &mut changed);
+            naming_panics(&entry, || self.apply(&entry, &mut changed));
         }
         mark::hit_if(self.state.index() < self.raft.commit() && !self.stopped, CoverageMark::ApplyGoesOn);
 

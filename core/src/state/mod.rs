@@ -24,6 +24,7 @@ mod keys;
 mod machine;
 mod migration;
 mod page;
+pub(crate) mod poison;
 mod records;
 mod rights;
 mod shared;

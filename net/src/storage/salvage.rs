@@ -10,13 +10,11 @@ use super::{
 };
 use bytes::Bytes;
 use quorate_core::{
+    limits::LOST_REVISIONS,
     state::{KeyVersion, RecoveryBlocker, State},
     types::{Index, StorageId},
 };
 use std::{ops::RangeInclusive, sync::Arc};
-
-/// More revisions than the entries of any log have made. Clients may have seen those, so none is used again.
-const LOST_REVISIONS: u64 = 1_000_000_000;
 
 /// A directory whose values were all read.
 #[derive(Clone, Debug)]
@@ -52,9 +50,18 @@ impl Salvage {
     /// # Errors
     /// The log is damaged, or it is not known which keys there are.
     pub fn of(disk: &Arc<dyn Disk>) -> Result<Self, SurvivorError> {
+        Self::before(disk, None)
+    }
+
+    /// Like [`of`](Self::of), but does not apply the entries from `first_dropped` on. Entries that the
+    /// snapshot includes cannot be [dropped](Survivor::dropped).
+    ///
+    /// # Errors
+    /// Like [`of`](Self::of).
+    pub fn before(disk: &Arc<dyn Disk>, first_dropped: Option<Index>) -> Result<Self, SurvivorError> {
         let store = SnapshotStore::new(Arc::clone(disk), own::identity(&**disk)?);
-        let (mut survivor, lost_entries) = match examine_before(&store, None) {
-            Err(SurvivorError::Entry { index, .. }) => examine_before(&store, Some(index))?,
+        let (mut survivor, lost_entries) = match examine_before(&store, None, first_dropped) {
+            Err(SurvivorError::Entry { index, .. }) => examine_before(&store, Some(index), first_dropped)?,
             whole => whole?,
         };
 
@@ -74,13 +81,16 @@ impl Salvage {
         self.lost_values > 0 || self.lost_entries.is_some()
     }
 
-    /// Like [`Survivor::check`]. A master that is alone already may be recovered to get rid of its loss.
+    /// Like [`Survivor::check`]. A master that is alone already may be recovered to get rid of its loss,
+    /// or of the end of its log.
     ///
     /// # Errors
     /// Why no cluster should go on with this directory.
     pub fn check(&self) -> Result<(), RecoveryBlocker> {
         match self.survivor.check() {
-            Err(RecoveryBlocker::Alone(_)) if self.has_loss() => Ok(()),
+            Err(RecoveryBlocker::Alone(_)) if self.has_loss() || !self.survivor.dropped().is_empty() => {
+                Ok(())
+            }
             checked => checked,
         }
     }

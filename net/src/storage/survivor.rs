@@ -36,6 +36,8 @@ pub struct Survivor {
     /// The text that was recorded when its state was found to differ from the majority's. Do not use such a directory.
     pub differs: Option<String>,
     lineage: Option<ClusterOrigin>,
+    /// The end of the log that an operator has asked to leave out.
+    dropped: Vec<Entry>,
 }
 
 /// Why a directory was not examined or recovered.
@@ -77,7 +79,7 @@ pub fn examine(disk: &Arc<dyn Disk>) -> Result<Survivor, SurvivorError> {
 
 /// Like [`examine`], for the directory of this snapshot store.
 pub(super) fn examine_beside(store: &SnapshotStore) -> Result<Survivor, SurvivorError> {
-    examine_before(store, None).map(|(survivor, _)| survivor)
+    examine_before(store, None, None).map(|(survivor, _)| survivor)
 }
 
 /// Whether an entry changes keys, and so can fail only for lack of a value.
@@ -88,15 +90,21 @@ fn changes_keys(entry: &Entry) -> bool {
 }
 
 /// The same, but the log ends before the entry `failed` if that has lacked a value. Also returns the entries that are left out.
+/// The entries from `before` on are dropped in any case, except those that the snapshot includes.
 pub(super) fn examine_before(
     store: &SnapshotStore,
     failed: Option<Index>,
+    before: Option<Index>,
 ) -> Result<(Survivor, Option<RangeInclusive<Index>>), SurvivorError> {
     let (disk, identity) = store.directory();
     let (recovery, choice) = begin(store, SnapshotStore::load)?;
     let mut content = recovery.content;
     let snapshot = choice.snapshot;
     let at = snapshot.as_ref().map(|(at, _)| *at);
+
+    let before = before.map(|before| at.map_or(before, |at| before.max(at.index.next())));
+    let first_dropped = content.entries.iter().position(|entry| Some(entry.index) == before);
+    let dropped = first_dropped.map(|first| content.entries.split_off(first).into()).unwrap_or_default();
 
     let cut = content.entries.iter().position(|entry| Some(entry.index) == failed && changes_keys(entry));
     let left_out = cut.and(failed).map(|first| first..=content.shape.last().index);
@@ -114,7 +122,7 @@ pub(super) fn examine_before(
 
     let lineage = ClusterOrigin::load(&*disk)?;
     let differs = differs::said(&*disk).map_err(OpenError::from)?;
-    Ok((Survivor { identity, held, snapshot: at, torn: recovery.torn, differs, lineage }, left_out))
+    Ok((Survivor { identity, held, snapshot: at, torn: recovery.torn, differs, lineage, dropped }, left_out))
 }
 
 impl Survivor {
@@ -124,6 +132,12 @@ impl Survivor {
     /// Why not, according to its log. See also [`differs`](Self::differs).
     pub fn check(&self) -> Result<(), RecoveryBlocker> {
         self.held.check()
+    }
+
+    /// The entries that [`Salvage::before`](super::salvage::Salvage::before) has left out.
+    #[must_use]
+    pub fn dropped(&self) -> &[Entry] {
+        &self.dropped
     }
 
     /// Whether the log contains the address of its own node. A removed member has none there: then an operator must give it.
@@ -176,9 +190,13 @@ impl Survivor {
 
     /// The content of the new directory.
     fn heir(self, storage: StorageId) -> Result<Heir, InheritError> {
-        let Self { identity: old, held, lineage, .. } = self;
+        let Self { identity: old, held, lineage, dropped, .. } = self;
         let configured = lineage.map_or(old.cluster, |lineage| lineage.configured);
-        let state::RestoredCluster { cluster, at, voters, state } = held.alone(configured, storage)?;
+        let state::RestoredCluster { cluster, at, voters, state } = if dropped.is_empty() {
+            held.alone(configured, storage)?
+        } else {
+            held.alone_after_cut(configured, storage)?
+        };
         Ok(Heir {
             identity: Identity::new(cluster, old.node, storage),
             lineage: ClusterOrigin { configured, from: old.cluster },

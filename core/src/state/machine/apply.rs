@@ -132,6 +132,7 @@ impl State {
         #[cfg(feature = "next-format")]
         if self.contents.level >= crate::level::FEATURE_LEVEL {
             self.contents.counters.next += 1;
+            crate::state::poison::inject(&command);
         }
 
         let mut effects = Effects::default();

@@ -34,6 +34,7 @@ use crate::{
     state::{
         feature::{Restore, RestoreStep},
         hash::{Kind, digest},
+        poison::naming_panics,
         txn::{ApplyTxn, Effects},
     },
     types::{ClusterId, ClusterTime, Index, NodeId, Revision, StorageId},
@@ -128,7 +129,8 @@ impl State {
                 return Err((entry.index, codec::CodecError(why)));
             }
 
-            let applied = self.apply_full(&ApplyContext { index: entry.index }, proposal).released;
+            let context = ApplyContext { index: entry.index };
+            let applied = naming_panics(entry, || self.apply_full(&context, proposal)).released;
             if let Some(why) = missing_value(&applied.reply) {
                 return Err((entry.index, codec::CodecError(why.to_owned())));
             }

@@ -329,6 +329,19 @@ pub const METASTORE_PAGE_KEYS: i64 = 10_000;
 /// The pause before a transaction is sent to the metastore again.
 pub const METASTORE_RETRY: Duration = Duration::from_millis(100);
 
+/// The name servers that are asked for the names of a peer's address, as in the system's resolver.
+#[cfg(not(madsim))]
+pub(crate) const DNS_SERVERS: usize = 3;
+/// How long each of them has to answer.
+#[cfg(not(madsim))]
+pub(crate) const DNS_WAIT: Duration = Duration::from_secs(1);
+/// The longest answer that it may send.
+#[cfg(not(madsim))]
+pub(crate) const DNS_ANSWER_BYTES: u16 = 4_096;
+/// The labels and pointers of one name in that answer. Pointers may form a cycle.
+#[cfg(not(madsim))]
+pub(crate) const DNS_NAME_PARTS: usize = 256;
+
 /// Services that the metrics name.
 pub(crate) const METRIC_SERVICES: usize = 1_000;
 /// How long the metrics wait for the state that has the services.

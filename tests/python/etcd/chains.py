@@ -16,6 +16,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 from cryptography.x509 import DNSName as Dns
 from cryptography.x509 import RFC822Name as Email
 from cryptography.x509 import UniformResourceIdentifier as Uri
+from cryptography.x509.name import _ASN1Type
 from cryptography.x509.oid import ExtendedKeyUsageOID as Use
 from cryptography.x509.oid import ExtensionOID, NameOID
 
@@ -105,6 +106,7 @@ EXTENSIONS = {
 CONSTRAINTS: dict[str, tuple[x509.GeneralName, list[x509.GeneralName]]] = {
     "DNS in.test": (Dns("in.test"), [*map(Dns, ["in.test", "a.IN.test", "within.test"]), Uri("urn:a:b")]),
     "DNS a.in.test": (Dns("a.in.test"), [Dns("*.in.test")]),
+    "DNS etcd": (Dns("etcd"), [*map(Dns, ["*.etcd", "*.other", "a-.etcd", "etcd.1"])]),
     "IP 127.0.0.0/24": (ip("127.0.0.0/24"), [*map(ip, ["127.0.0.1", "127.0.1.1", "::1"])]),
     "email in.test": (Email("in.test"), [Email("a@in.test"), Email("a@out.test")]),
     "URI .in.test": (Uri(".in.test"), [Uri("spiffe://in.test/a"), Uri("spiffe://a.in.test/a")]),
@@ -170,6 +172,9 @@ def by_common_names(root: Chain) -> Iterator[tuple[str, Chain]]:
     yield "empty CN", issue(root, to=subject(""))
     for common in ("root", "ROOT", "root alice", "alice root"):
         yield f"CN {common}", issue(root, to=subject(*common.split()))
+    for encoding in (_ASN1Type.PrintableString, _ASN1Type.T61String, _ASN1Type.BMPString):
+        name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "root", encoding)])
+        yield f"CN root as {encoding.name}", issue(root, to=name)
 
 
 def by_hosts(root: Chain) -> Iterator[tuple[str, Chain]]:
@@ -229,10 +234,9 @@ class Files:
         self.context = functools.cache(self.new_context)
 
         self.chains: dict[str, pathlib.Path] = {}
-        for number, (name, chain) in enumerate(named.items()):
-            key = chain.key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
-            self.chains[name] = folder / f"{number}.pem"
-            self.chains[name].write_bytes(pem(chain.certificates[:-1] or chain.certificates) + key)
+        self.folder, self.issuer = folder, root
+        for name, chain in named.items():
+            self.write(name, chain)
 
         self.root, self.roots, self.revoked = folder / "root.pem", folder / "roots.pem", folder / "revoked.crl"
         self.root.write_bytes(pem(root.certificates))
@@ -240,6 +244,16 @@ class Files:
 
         places = {"revoked": 0, "revoked intermediate": 1, "revoked by another issuer": 0}
         self.revoked.write_bytes(revocations(root, (named[name].certificates[at] for name, at in places.items())))
+
+    def write(self, name: str, chain: Chain) -> None:
+        key = chain.key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
+        path = self.chains.setdefault(name, self.folder / f"{len(self.chains)}.pem")
+        path.write_bytes(pem(chain.certificates[:-1] or chain.certificates) + key)
+
+    def add(self, name: str, *extensions: Extension) -> str:
+        """Lets the root issue one more certificate. Returns its name."""
+        self.write(name, issue(self.issuer, *extensions))
+        return name
 
     def new_context(self, chain: str) -> ssl.SSLContext:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)

@@ -242,14 +242,14 @@ class Server(EtcdCluster):
             assert response.status == 200 or b"this port is only for" in response.read()
             return response.status == 200
 
-    def talks_to(self, chain):
+    def talks_to(self, chain, host="127.0.0.1"):
         """Whether the member sends anything to a learner whose peer port shows this chain."""
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         context.load_cert_chain(self.files.chains[chain])
         context.set_alpn_protocols(["h2", "http/1.1"])
 
         with socket.create_server(("127.0.0.1", 0)) as listener, contextlib.ExitStack() as at_end:
-            url = f"https://127.0.0.1:{listener.getsockname()[1]}"
+            url = f"https://{host}:{listener.getsockname()[1]}"
             added, error = self.by_grpc("member", {}, "MemberAdd", {"peerURLs": [url], "isLearner": True})
             assert not error
             self.settle()

@@ -68,6 +68,7 @@ fn options(given: &Given) -> Result<TlsOptions, Failure> {
         |flag| given.parse(flag, |text| one_of(text, "version", &[("TLS1.2", false), ("TLS1.3", true)]));
     let mut options = TlsOptions::default();
     options.revokes_by_serial = true;
+    options.matches_names_as_go = true;
     options.versions = match (is_13("tls-min-version")?, is_13("tls-max-version")?) {
         (false, true) => Versions::All,
         (false, false) => Versions::Tls12,

@@ -134,9 +134,10 @@ impl Acceptor {
     /// Why a valid certificate is not good for this port.
     #[doc(hidden)]
     pub fn objection(&self, client: &Admitted) -> Option<String> {
+        let has = |host: &String| is_for(&client.chain[0], host, self.tls.shared.options.matches_names_as_go);
         let wanted = match &self.demand {
             ClientAuth::CommonName(names) if !names.contains(&client.common_name) => names,
-            ClientAuth::Host(hosts) if !hosts.iter().any(|host| is_for(&client.chain[0], host)) => hosts,
+            ClientAuth::Host(hosts) if !hosts.iter().any(has) => hosts,
             _ => return None,
         };
         Some(format!(

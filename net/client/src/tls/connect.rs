@@ -12,10 +12,15 @@ use crate::{
 use futures::{FutureExt as _, future::BoxFuture};
 use hyper::Uri;
 use hyper_util::rt::TokioIo;
-use rustls::pki_types::{ServerName, UnixTime};
+use rustls::{
+    ClientConfig,
+    client::danger::ServerCertVerifier,
+    pki_types::{ServerName, UnixTime},
+};
 use std::{
     error::Error,
     io,
+    net::Ipv4Addr,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll},
@@ -54,6 +59,19 @@ pub(crate) fn is_refused(status: &tonic::Status) -> bool {
     std::iter::successors(status.source(), |error| (*error).source()).any(|error| error.is::<TlsError>())
 }
 
+impl Material {
+    /// The settings and the verifier with which a host is called. Go needs the host as it is written, but rustls drops
+    /// a final dot, and refuses some names, such as `etcd.1`.
+    fn client_for(&self, host: &str) -> Option<(Arc<ClientConfig>, Arc<dyn ServerCertVerifier>)> {
+        let (mut config, mut verifier) = self.client.clone()?;
+        if let Some(of_go) = &self.go_verifier {
+            verifier = Arc::new(of_go.calling(host));
+            Arc::make_mut(&mut config).dangerous().set_certificate_verifier(Arc::clone(&verifier));
+        }
+        Some((config, verifier))
+    }
+}
+
 impl Connector {
     /// Resolves when the files that are in use now have been replaced.
     pub(crate) fn renewal(&self) -> impl Future<Output = ()> + use<> {
@@ -67,20 +85,24 @@ impl Connector {
 
     async fn handshake(&self, address: &str) -> io::Result<Outgoing> {
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
-        let name = ServerName::try_from(self.name.as_deref().unwrap_or(host).to_owned())
-            .map_err(io::Error::other)?;
+        let host = self.name.as_deref().unwrap_or(host).to_owned();
+        let name = match ServerName::try_from(host.clone()) {
+            // rustls sends no name for an address, and the verifier is given the host.
+            Err(_) if self.tls.shared.options.matches_names_as_go => Ipv4Addr::UNSPECIFIED.into(),
+            name => name.map_err(io::Error::other)?,
+        };
 
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
 
         let by = self.tls.current();
-        let (config, _) = by.client.clone().ok_or(io::ErrorKind::Unsupported)?;
+        let (config, _) = by.client_for(&host).ok_or(io::ErrorKind::Unsupported)?;
         let mut stream = TlsConnector::from(config).connect(name.clone(), stream).await?;
 
         // In TLS 1.3 a server refuses a certificate after the client's handshake is over, and HTTP/2 would report just a broken
         // connection. So wait briefly for the server's first bytes, or its alert.
         timeout(TLS_VERDICT, stream.fill_buf()).await.transpose()?;
-        Ok(Outgoing { stream, name, at: UnixTime::now(), by, tls: self.tls.clone() })
+        Ok(Outgoing { stream, host, name, at: UnixTime::now(), by, tls: self.tls.clone() })
     }
 }
 
@@ -112,6 +134,7 @@ impl Service<Uri> for Connector {
 #[derive(Debug)]
 pub struct Outgoing {
     stream: TlsStream<TcpStream>,
+    host: String,
     name: ServerName<'static>,
     /// The time of the handshake. Later checks are made as of this time.
     at: UnixTime,
@@ -127,7 +150,7 @@ impl Outgoing {
             let newer = self.tls.current();
             let chain = self.stream.get_ref().1.peer_certificates().unwrap_or_default();
             let ((_, verifier), (own, rest)) =
-                newer.client.as_ref().zip(chain.split_first()).ok_or(io::ErrorKind::Unsupported)?;
+                newer.client_for(&self.host).zip(chain.split_first()).ok_or(io::ErrorKind::Unsupported)?;
             match verifier.verify_server_cert(own, rest, &self.name, &[], self.at) {
                 Err(objection) if !is_renewal(&objection) => self.by.tolerate(objection)?,
                 _ => self.by = newer,

@@ -171,6 +171,8 @@ pub(super) struct Material {
     /// The settings of a client, and its verifier of servers. `None`: there is nothing to check a server by.
     pub(super) client: Option<(Arc<ClientConfig>, Arc<dyn ServerCertVerifier>)>,
     pub(super) verifier: Arc<dyn ClientCertVerifier>,
+    /// The verifier of servers, if it matches names as Go does.
+    pub(super) go_verifier: Option<Arc<Verifier>>,
     pub(super) own: Option<Arc<CertifiedKey>>,
     /// When the first certificate expires that a handshake needs, in Unix seconds.
     pub(super) ends: i64,
@@ -269,6 +271,7 @@ impl Material {
             let mut verifier = Verifier::new(roots, revoked);
             verifier.server_common_names.clone_from(&options.server_common_names);
             verifier.server_hosts.clone_from(&options.server_hosts);
+            verifier.matches_names_as_go = options.matches_names_as_go;
             Arc::new(verifier)
         });
         let of_clients = |is_optional| -> Arc<dyn ClientCertVerifier> {
@@ -294,6 +297,7 @@ impl Material {
             servers: own.as_ref().map(servers).transpose()?,
             client: of_servers.map(client).transpose()?,
             verifier: of_clients(false),
+            go_verifier: verifier.filter(|_| options.matches_names_as_go && !options.trusts_any_server),
             own,
             ends: first_to_expire.as_ref().map_or(0, |it| it.not_after.timestamp()),
             lifetime: first_to_expire.map_or(0, |it| it.not_after.timestamp() - it.not_before.timestamp()),

@@ -5,7 +5,7 @@
 
 use super::{
     form::{is_damaged, is_known_name},
-    uris,
+    hostnames, uris,
 };
 use rustls::{
     CertificateError, Error, ExtendedKeyPurpose, OtherError,
@@ -66,6 +66,8 @@ pub(super) struct Need {
     pub(super) now: UnixTime,
     /// Those of the client or the server, which webpki does not see.
     pub(super) uris: Vec<String>,
+    /// The DNS names that webpki does not see either.
+    pub(super) unusual_names: Vec<String>,
 }
 
 impl Need {
@@ -86,6 +88,9 @@ impl Need {
         }
         if !self.uris.iter().all(|uri| uris::is_allowed(&issuer, uri)) {
             return Err(unfit("limits the URIs that it may sign".to_owned()));
+        }
+        if !self.unusual_names.iter().all(|name| hostnames::is_allowed(&issuer, name)) {
+            return Err(unfit("limits the names that it may sign".to_owned()));
         }
 
         let now = self.now.as_secs().cast_signed();

@@ -5,6 +5,7 @@ mod connect;
 mod curves;
 mod files;
 mod form;
+mod hostnames;
 mod issuers;
 mod names;
 mod normalized;

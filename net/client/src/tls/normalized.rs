@@ -1,11 +1,12 @@
 //! Lets webpki check the kinds of certificates that Go takes from a client or a server, and webpki refuses by their form: those of
-//! X.509 version 1, and those with the mark of an authority, with critical policies, or with [URIs](super::uris).
+//! X.509 version 1, and those with the mark of an authority, with critical policies, with [URIs](super::uris), or with
+//! [unusual DNS names](super::hostnames::unusual).
 //!
-//! webpki gets a copy that is of version 3, and lacks those parts. Hosts, times, key and uses are the original's, and the issuer's
+//! webpki gets a copy that is of version 3, and lacks those parts. Other hosts, times, key and uses are the original's, and the issuer's
 //! signature is checked against the original's bytes. The certificates of issuers are never copied, so one without the mark still
 //! cannot issue others.
 
-use super::uris;
+use super::{hostnames, uris};
 use der::{Any, Decode as _, Encode as _, Tag, TagNumber, Tagged as _, oid::ObjectIdentifier};
 use rustls::pki_types::{
     AlgorithmIdentifier, CertificateDer, InvalidSignature, SignatureVerificationAlgorithm,
@@ -22,6 +23,7 @@ const VERSION_3: &[u8] = &[0xa0, 3, 2, 1, 2];
 const BASIC_CONSTRAINTS: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.19");
 const POLICIES: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.32");
 const ALTERNATIVE_NAMES: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.17");
+const DNS_NAME: Tag = Tag::ContextSpecific { constructed: false, number: TagNumber(2) };
 const URI: Tag = Tag::ContextSpecific { constructed: false, number: TagNumber(6) };
 
 /// The certificate of a client or a server, in a form that webpki reads.
@@ -59,11 +61,12 @@ impl<'a> Normalized<'a> {
         let unwanted =
             Vec::from_iter(unwanted.into_iter().filter_map(|(is_there, id)| is_there.then_some(id)));
         let has_uris = !uris::of(original).is_empty();
+        let unusual = hostnames::unusual(original);
 
         if parsed.version() == X509Version::V1 {
             fields.insert(0, Any::from_der(VERSION_3).ok()?);
-        } else if has_uris || !unwanted.is_empty() {
-            remove(fields.last_mut()?, &unwanted, has_uris).ok()?;
+        } else if has_uris || !unusual.is_empty() || !unwanted.is_empty() {
+            remove(fields.last_mut()?, &unwanted, has_uris, &unusual).ok()?;
         } else {
             return None;
         }
@@ -79,16 +82,24 @@ impl<'a> Normalized<'a> {
     }
 }
 
-/// Removes some extensions, and the URIs if there are any.
-fn remove(extensions: &mut Any, unwanted: &[ObjectIdentifier], has_uris: bool) -> der::Result<()> {
+/// Removes some extensions and DNS names, and the URIs if there are any.
+fn remove(
+    extensions: &mut Any,
+    unwanted: &[ObjectIdentifier],
+    has_uris: bool,
+    hosts: &[String],
+) -> der::Result<()> {
     let id_of = |extension: &[Any]| extension.first().and_then(|id| id.decode_as().ok());
     let mut all = Vec::<Vec<Any>>::from_der(extensions.value())?;
     all.retain(|extension| id_of(extension).is_none_or(|id| !unwanted.contains(&id)));
 
     let names = all.iter_mut().find(|extension| id_of(extension) == Some(ALTERNATIVE_NAMES));
-    if has_uris && let Some([.., value]) = names.map(Vec::as_mut_slice) {
+    if (has_uris || !hosts.is_empty())
+        && let Some([.., value]) = names.map(Vec::as_mut_slice)
+    {
         let mut names = Vec::<Any>::from_der(value.value())?;
-        names.retain(|name| name.tag() != URI);
+        names.retain(|name| !has_uris || name.tag() != URI);
+        names.retain(|name| name.tag() != DNS_NAME || !hosts.iter().any(|it| it.as_bytes() == name.value()));
         *value = Any::new(value.tag(), names.to_der()?)?;
     }
 

@@ -35,6 +35,8 @@ pub struct TlsOptions {
     pub server_hosts: Vec<String>,
     /// A list of revoked certificates counts for those of all authorities, as in etcd.
     pub revokes_by_serial: bool,
+    /// Host names match by Go's rules, as in etcd. Those are wider: `*.etcd` covers `a.etcd`, for example.
+    pub matches_names_as_go: bool,
 }
 
 impl TlsOptions {

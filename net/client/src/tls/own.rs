@@ -25,8 +25,11 @@ impl Material {
     pub(super) fn check(&self, purpose: &Purpose) -> Result<(), TlsError> {
         let (Purpose::Client(host) | Purpose::Server(host)) = purpose;
         let lacks_name = || TlsError::new(format!("the certificate lacks the DNS name {host}"));
-        let (own, rest) =
-            self.chain().split_first().filter(|(own, _)| is_for(own, host)).ok_or_else(lacks_name)?;
+        let (own, rest) = self
+            .chain()
+            .split_first()
+            .filter(|(own, _)| is_for(own, host, self.go_verifier.is_some()))
+            .ok_or_else(lacks_name)?;
 
         let verdict = match (purpose, &self.client) {
             (Purpose::Server(_), Some((_, verifier))) => {

@@ -62,7 +62,7 @@ fn domain_of(uri: &str) -> Option<String> {
 }
 
 /// A domain that begins with a dot has only the hosts below it.
-fn is_within(host: &str, domain: &str) -> bool {
+pub(super) fn is_within(host: &str, domain: &str) -> bool {
     let Some(front) = host.strip_suffix(domain) else { return false };
     domain.is_empty() || domain.starts_with('.') || front.is_empty() || front.ends_with('.')
 }

@@ -2,9 +2,9 @@
 
 use super::{
     curves::ALGORITHMS,
-    form,
+    form, hostnames,
     issuers::{Need, Unfit},
-    names::{common_name, is_for},
+    names::{self, common_name, is_for},
     normalized::Normalized,
     revoked::Revoked,
     uris,
@@ -94,6 +94,9 @@ pub(super) struct Verifier {
     /// A server needs one of these common names, and one of these hosts, unless there are none.
     pub(super) server_common_names: Vec<String>,
     pub(super) server_hosts: Vec<String>,
+    pub(super) matches_names_as_go: bool,
+    /// The host that is called, as it is written.
+    called: Option<String>,
 }
 
 impl Verifier {
@@ -106,11 +109,32 @@ impl Verifier {
             is_optional: false,
             server_common_names: Vec::new(),
             server_hosts: Vec::new(),
+            matches_names_as_go: false,
+            called: None,
         }
     }
 
     pub(super) fn optional(&self) -> Self {
         Self { is_optional: true, ..self.clone() }
+    }
+
+    pub(super) fn calling(&self, host: &str) -> Self {
+        Self { called: Some(host.to_owned()), ..self.clone() }
+    }
+
+    fn check_name(&self, own: &CertificateDer<'_>, name: &ServerName<'_>) -> Result<(), Error> {
+        if !self.matches_names_as_go {
+            return verify_server_name(&ParsedCertificate::try_from(&Normalized::of(own).der)?, name);
+        }
+
+        if is_for(own, self.called.as_deref().unwrap_or(&name.to_str()), true) {
+            Ok(())
+        } else if self.called.as_deref().is_some_and(|host| ServerName::try_from(host).is_err()) {
+            Err(CertificateError::NotValidForName.into())
+        } else {
+            let presented = names::hosts(own);
+            Err(CertificateError::NotValidForNameContext { expected: name.to_owned(), presented }.into())
+        }
     }
 
     fn check_chain(
@@ -142,7 +166,8 @@ impl Verifier {
 
         // webpki tries the next chain when one is refused, and its errors cannot carry the reason.
         let Authorities { certificates, anchors } = &*self.authorities;
-        let need = Need { purpose, now, uris: uris::of(original) };
+        let need =
+            Need { purpose, now, uris: uris::of(original), unusual_names: hostnames::unusual(original) };
         let refused = RefCell::new(Vec::new());
         let check = |path: &VerifiedPath<'_>| {
             self.authorities.check(path, &need).map_err(|unfit| {
@@ -239,11 +264,12 @@ impl ServerCertVerifier for Verifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         self.check_chain(own, intermediates, now, ExtendedKeyPurpose::ServerAuth)?;
-        verify_server_name(&ParsedCertificate::try_from(&Normalized::of(own).der)?, name)?;
+        self.check_name(own, name)?;
 
         let Self { server_common_names: names, server_hosts: hosts, .. } = self;
         let has_name = names.is_empty() || common_name(own).is_some_and(|name| names.contains(&name));
-        let has_host = hosts.is_empty() || hosts.iter().any(|host| is_for(own, host));
+        let has_host =
+            hosts.is_empty() || hosts.iter().any(|host| is_for(own, host, self.matches_names_as_go));
         if !has_name || !has_host {
             return Err(CertificateError::ApplicationVerificationFailure.into());
         }

@@ -68,6 +68,7 @@ pub(super) fn of_certificate(reason: &CertificateError) -> String {
         CertificateError::NotValidForNameContext { expected, .. } => {
             format!("is not for {}: use a name that it has, or renew it with this one", expected.to_str())
         }
+        CertificateError::NotValidForName => "is not for the host that is called".to_owned(),
         CertificateError::InvalidPurposeContext { required, .. } => format!("lacks the extended key usage for {required}"),
         CertificateError::ApplicationVerificationFailure => "has none of the allowed names".to_owned(),
         CertificateError::BadEncoding => "is damaged".to_owned(),

@@ -14,3 +14,5 @@ pub(crate) mod limit;
 mod origin;
 pub(crate) mod pages;
 pub(crate) mod released;
+#[cfg(not(madsim))]
+mod reverse;

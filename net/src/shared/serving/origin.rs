@@ -1,6 +1,7 @@
 //! Whether a peer calls from a host that its certificate names. etcd checks that at its peer port, so that the certificate of
 //! another machine does not make a member.
 
+use super::reverse;
 use crate::shared::rt;
 use std::net::{IpAddr, ToSocketAddrs as _};
 
@@ -24,16 +25,21 @@ pub(super) async fn objection(hosts: Vec<String>, from: IpAddr) -> Option<String
 
 /// Asks the resolver, in both directions.
 fn has_name(address: IpAddr, names: &[String]) -> bool {
-    let own = dns_lookup::lookup_addr(&address).ok();
-    let own = own.as_deref().map(|name| name.trim_end_matches('.'));
-
-    let is_own = |name: &String| match (name.strip_prefix('*'), own) {
-        (Some(domain), Some(own)) => domain.starts_with('.') && own.ends_with(domain),
-        _ => own == Some(name),
+    let is_listed = |own: &String| {
+        let own = own.trim_end_matches('.');
+        names.iter().any(|name| if name.starts_with("*.") { own.ends_with(&name[1..]) } else { name == own })
     };
     let resolves = |name: &String| {
         !name.starts_with('*')
             && (name.as_str(), 0).to_socket_addrs().is_ok_and(|mut all| all.any(|it| it.ip() == address))
     };
-    names.iter().any(is_own) || names.iter().any(resolves)
+
+    // Unlike the system's resolver, Go's also finds a name with a final dot in the hosts file.
+    let is_named = |own: &String| names.iter().any(|name| name.eq_ignore_ascii_case(&format!("{own}.")));
+    let local = reverse::in_hosts_file(address);
+
+    local.iter().any(|own| is_listed(own) || is_named(own))
+        || dns_lookup::lookup_addr(&address).is_ok_and(|own| is_listed(&own))
+        || names.iter().any(resolves)
+        || (local.is_empty() && reverse::in_dns(address).iter().any(is_listed))
 }

@@ -50,6 +50,7 @@ impl<'a> Caller<'a> {
         let [cert, key] = own.map(|pair| pair.map(Some)).unwrap_or_default();
 
         let mut options = TlsOptions::default();
+        options.matches_names_as_go = true;
         options.trusts_any_server =
             env::var("ETCDCTL_INSECURE_SKIP_TLS_VERIFY").is_ok_and(|text| text == "true");
         let connector = Tls::load_with(TlsFiles { ca, cert, key, crl: None }, options)?.connector(None);

@@ -45,6 +45,7 @@ pub(crate) async fn admit<S: Servers>(
 
     let mut copy = shape_of(&target, &definition).map_err(misfit)?;
     between.iter().for_each(|change| copy.forget(change));
+    let gate = Gate { tells_case: !writer.session().folds_names(), ..gate };
     let misfits = gate.misfits(rules, &wanted, &target, &copy);
     if !misfits.is_empty() {
         return Err(misfit(misfits.join("; ")));

@@ -11,6 +11,8 @@
 //!
 //! The crate is a part of the program `quorate`, and may change in any release.
 
+pub mod cascades;
+pub mod case;
 pub mod error;
 pub mod fit;
 pub mod gate;
@@ -63,6 +65,7 @@ async fn run_once<S: Servers>(servers: &S, subtask: &Subtask) -> Outcome {
     warned::require_resumed(servers, &mut writer).await?;
     scope::require_tables(subtask, &mut writer).await?;
     scope::adopt(servers, subtask, &mut writer).await?;
+    case::review(&subtask.rules, &mut writer).await?;
 
     let is_new = writer.checkpoint.position.is_none();
     if is_new && subtask.mode == Mode::Incremental {

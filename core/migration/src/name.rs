@@ -29,6 +29,23 @@ impl TableName {
     pub const fn is_schema(&self) -> bool {
         self.table.is_empty()
     }
+
+    /// The name as a server with `lower_case_table_names` compares it.
+    #[must_use]
+    pub fn folded(&self) -> Self {
+        Self::new(fold(&self.schema), fold(&self.table))
+    }
+
+    /// Whether a server takes both for the same. `folds`: it ignores the case of names.
+    #[must_use]
+    pub fn is_same(&self, other: &Self, folds: bool) -> bool {
+        self == other || (folds && self.folded() == other.folded())
+    }
+}
+
+/// An identifier in lower case. Unlike `str::to_lowercase`, a server maps each letter to one letter, wherever it stands.
+pub(crate) fn fold(identifier: &str) -> String {
+    identifier.chars().filter_map(|letter| letter.to_lowercase().next()).collect()
 }
 
 /// Writes the name as SQL.

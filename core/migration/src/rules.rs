@@ -3,7 +3,7 @@
 
 use crate::{
     error::{Error, Outcome},
-    name::TableName,
+    name::{TableName, fold},
     options::{Options, helper_pattern},
     pattern::{Pattern, TablePattern},
     task::{Action, Filter, Instance, Route, Selection, Task},
@@ -247,6 +247,16 @@ impl Rules {
         SYSTEM_SCHEMAS.iter().any(|it| it.eq_ignore_ascii_case(schema)) || schema == self.meta_schema
     }
 
+    pub(crate) fn is_reserved_in_any_case(&self, schema: &str) -> bool {
+        self.is_reserved(schema) || fold(schema) == fold(&self.meta_schema)
+    }
+
+    /// Whether two tables would have one target even if the task were `case-sensitive`.
+    pub(crate) fn merges_by_exact_case(&self, one: &TableName, other: &TableName) -> bool {
+        let exact = self.with_scope(Scope { case_sensitive: true, ..self.scope.clone() }, &[]);
+        exact.is_ok_and(|exact| exact.route(one) == exact.route(other))
+    }
+
     /// Whether the task takes this table or schema.
     #[must_use]
     pub fn selects(&self, name: &TableName) -> bool {
@@ -263,9 +273,13 @@ impl Rules {
         } else {
             has_table(&self.do_tables)
         };
+        // A server always spells these two in lower case, so `Sys` is a user's schema.
+        let is_lookalike =
+            ["mysql", "sys"].iter().any(|it| it.eq_ignore_ascii_case(&name.schema) && *it != name.schema);
+
         takes_schema
             && (name.is_schema() || takes_table)
-            && !self.is_reserved(&name.schema)
+            && (is_lookalike || !self.is_reserved(&name.schema))
             && !self.is_helper(name)
     }
 
@@ -316,7 +330,7 @@ impl Rules {
     /// the task leaves the table out: a trigger may write to others. A server's own tables have none; for others, a filter says so.
     #[must_use]
     pub fn ignores_statements_for(&self, name: &TableName) -> bool {
-        self.is_reserved(&name.schema)
+        (self.is_reserved(&name.schema) && !self.selects(name))
             || ROW_EVENTS.iter().all(|event| self.passes(name, Some(*event), &[]) == Ok(false))
     }
 

@@ -4,7 +4,7 @@ use crate::{
     error::{Error, Outcome},
     gate,
     record::{self, SCOPE},
-    servers::{Servers, Session, Table},
+    servers::{Servers, Session},
     subtask::{Mode, Subtask},
     writer::{TableEdits, Writer},
 };
@@ -38,13 +38,17 @@ pub(crate) async fn adopt<S: Servers>(servers: &S, subtask: &Subtask, writer: &m
 
     if let Some(stored) = stored.filter(|_| writer.checkpoint.position.is_some()) {
         let before = rules.with_scope(stored, &stored_terms.helper_patterns).map_err(Error::Permanent)?;
-        let is_added =
-            |Table { name, .. }: &&Table| !before.selects(name) || before.route(name) != rules.route(name);
         let catalog = servers.catalog().await?;
-        let added = Vec::from_iter(catalog.tables.iter().filter(is_added));
+        let taken = catalog.tables.iter().map(|table| &table.name).filter(|name| !before.selects(name));
+        // A table without a record is yet to come through the log, which brings it to where its new route leads.
+        let moved = writer
+            .tables
+            .keys()
+            .filter(|name| rules.selects(name) && before.route(name) != rules.route(name));
+        let added = Vec::from_iter(taken.chain(moved));
 
         // Without a load, the operator brings the rows of all tables.
-        if let Some(Table { name, .. }) = added.first().filter(|_| subtask.mode != Mode::Incremental) {
+        if let Some(name) = added.first().filter(|_| subtask.mode != Mode::Incremental) {
             return Err(Error::Permanent(format!(
                 "the task now takes {name}, or routes it elsewhere, and has not loaded it there: undo that change, and \
                  start a second task for such tables"

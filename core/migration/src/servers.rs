@@ -6,7 +6,7 @@ use crate::{
     name::TableName,
     position::Position,
     rules::{Event, Rules},
-    statement::{Dialect, Statement},
+    statement::{Crossing, Dialect, Statement},
 };
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -300,9 +300,29 @@ pub trait Session<S: Servers>: Send {
         Vec::new()
     }
 
+    /// Takes what an operator must be told once about the rows of the last [`apply`](Self::apply): each column, with the reason.
+    fn caveats(&mut self) -> BTreeMap<String, String> {
+        BTreeMap::new()
+    }
+
     /// The halt that somebody asks for, and still waits for. With `waits`, a moment passes first.
     fn halt(&mut self, _waits: bool) -> impl Future<Output = Outcome<Option<Halt>>> + Send {
         async { Ok(None) }
+    }
+
+    /// Whether the target takes names of tables and schemas that differ only in case for the same.
+    fn folds_names(&self) -> bool {
+        false
+    }
+
+    /// The direction, if a statement of such a session goes from MariaDB into MySQL, or back.
+    fn crossing(&self, _: &S::Context) -> Option<Crossing> {
+        None
+    }
+
+    /// Whether a row of a table may meet a condition in SQL.
+    fn has_row(&mut self, table: &TableName, _condition: &str) -> impl Future<Output = Outcome<bool>> + Send {
+        async { Ok(!self.is_empty(table).await?) }
     }
 
     /// The definition of a table or a schema, if it exists.

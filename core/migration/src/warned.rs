@@ -12,6 +12,8 @@ use crate::{
 use serde::{Deserialize, Serialize};
 
 const RECORD: &str = "warning";
+/// What the name of the record begins with that says that an operator was told about a column.
+const CAVEATS: &str = "caveat/";
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -46,6 +48,29 @@ pub(crate) async fn note_lost<S: Servers>(
     pause(servers, writer, "that may change values, and its warnings are lost with a worker", statement)
         .await
         .map(Some)
+}
+
+/// Adds the caveats that are new to the open transaction. Returns the error with which the run must end after its commit.
+pub(crate) async fn note_caveats<S: Servers>(
+    servers: &S,
+    session: &mut S::Session,
+) -> Outcome<Option<Error>> {
+    let mut new = Vec::new();
+    for (column, why) in session.caveats() {
+        let name = format!("{CAVEATS}{column}");
+        if session.record(&name, false).await?.is_none() {
+            session.set_record(&name, Some(&record::encode(&why))).await?;
+            new.push(format!("{column} {why}"));
+        }
+    }
+    if new.is_empty() {
+        return Ok(None);
+    }
+
+    let warned =
+        Warned { resumed: servers.resumed(), why: format!("{}; resume to accept that", new.join("; ")) };
+    session.set_record(RECORD, Some(&record::encode(&warned))).await?;
+    Ok(Some(Error::Permanent(warned.why)))
 }
 
 async fn pause<S: Servers>(

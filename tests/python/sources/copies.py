@@ -15,12 +15,12 @@ LOST_WARNINGS = "its warnings are lost"
 
 def contents(db: Database, schema: str) -> dict[str, list[list[str]]]:
     """Each table's columns, and then its rows in hex. Quorate has no part in reading them."""
-    listed = db(
-        "SELECT c.TABLE_NAME, COLUMN_NAME, DATA_TYPE FROM information_schema.COLUMNS c "
-        "JOIN information_schema.TABLES t USING (TABLE_SCHEMA, TABLE_NAME) "
-        f"WHERE c.TABLE_SCHEMA = '{schema}' AND t.TABLE_SCHEMA = '{schema}' "
-        "AND TABLE_TYPE = 'BASE TABLE' ORDER BY 1, ORDINAL_POSITION"
-    )
+    # A join would mix up tables whose names differ only in case.
+    within = f"WHERE TABLE_SCHEMA = '{schema}'"
+    tables = db(f"SELECT TABLE_NAME FROM information_schema.TABLES {within} AND TABLE_TYPE = 'BASE TABLE'")
+    query = f"SELECT TABLE_NAME, COLUMN_NAME, DATA_TYPE FROM information_schema.COLUMNS {within}"
+    listed = [row for row in db(f"{query} ORDER BY ORDINAL_POSITION") if row[:1] in tables]
+
     columns: dict[str, list[str]] = {}
     for table, name, kind in listed:
         quoted = f"`{name.replace('`', '``')}`"

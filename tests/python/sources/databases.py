@@ -37,10 +37,11 @@ class Database:
         self.cluster = cluster
         self.port = port or next(PORTS)
         self.directory = pathlib.Path(name).absolute()
-        self.install()
+        # MySQL fixes this setting when it makes its directory.
+        self.install(*(flag for flag in flags if str(flag).startswith("--lower-case-table-names")))
         self.start(*flags)
 
-    def install(self) -> None:
+    def install(self, *settings: object) -> None:
         raise NotImplementedError
 
     def start(self, *flags: object) -> None:
@@ -119,8 +120,8 @@ class MariaDb(Database):
     daemon = (*LIBRARIES, DEBIAN / "usr/sbin/mariadbd", *common)
     client = (*LIBRARIES, DEBIAN / "usr/bin/mariadb")
 
-    def install(self) -> None:
-        flags = (f"--datadir={self.directory}", "--skip-test-db", "--skip-name-resolve")
+    def install(self, *settings: object) -> None:
+        flags = (f"--datadir={self.directory}", "--skip-test-db", "--skip-name-resolve", *settings)
         run(*LIBRARIES, DEBIAN / "usr/bin/mariadb-install-db", *self.common, *flags, seconds=180)
 
 
@@ -129,8 +130,9 @@ class MySql(Database):
     daemon = (CONDA / "bin/mysqld", *common)
     client = (CONDA / "bin/mysql",)
 
-    def install(self) -> None:
-        run(*self.daemon, "--user=root", f"--datadir={self.directory}", "--initialize-insecure", seconds=180)
+    def install(self, *settings: object) -> None:
+        flags = (f"--datadir={self.directory}", "--initialize-insecure", *settings)
+        run(*self.daemon, "--user=root", *flags, seconds=180)
 
 
 class MySql8(MySql):

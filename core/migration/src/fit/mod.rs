@@ -22,6 +22,8 @@ pub struct Gate {
     pub ignores_inline_references: bool,
     /// The operator has turned the check `table_schema` off, and answers for the target's tables.
     pub trusts_target: bool,
+    /// The target tells names of tables apart that differ only in case.
+    pub tells_case: bool,
 }
 
 /// What is known of a table of the source.
@@ -98,24 +100,22 @@ impl Gate {
     }
 
     fn cascades_alike(self, rules: &Rules, wanted: &Shape, copy: &Shape) -> bool {
-        let is_wanted = |own: &Cascade| self.cascades(wanted).any(|key| repeats(rules, key, own));
+        let is_wanted = |own: &Cascade| self.cascades(wanted).any(|key| repeats(self, rules, key, own));
         let is_known = |own: &&Cascade| {
             wanted.is_whole
                 || wanted.dropped_keys.contains(&own.name)
                 || wanted.cascades.iter().any(|key| key.is_inline && key.columns == own.columns)
         };
 
-        self.cascades(wanted).all(|key| copy.cascades.iter().any(|own| repeats(rules, key, own)))
+        self.cascades(wanted).all(|key| copy.cascades.iter().any(|own| repeats(self, rules, key, own)))
             && copy.cascades.iter().filter(is_known).all(is_wanted)
     }
 }
 
 /// Whether a foreign key of the target does what one of the source does.
-fn repeats(rules: &Rules, key: &Cascade, own: &Cascade) -> bool {
-    // A target may turn names into lower case.
-    let has_parent = rules
-        .route(&key.parent)
-        .is_ok_and(|parent| parent.to_string().to_lowercase() == own.parent.to_string().to_lowercase());
+fn repeats(gate: Gate, rules: &Rules, key: &Cascade, own: &Cascade) -> bool {
+    let has_parent =
+        rules.route(&key.parent).is_ok_and(|parent| parent.is_same(&own.parent, !gate.tells_case));
     let has_its_columns = key.parent_columns.is_empty() || key.parent_columns == own.parent_columns;
     has_parent && has_its_columns && key.columns == own.columns && key.actions == own.actions
 }

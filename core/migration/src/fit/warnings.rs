@@ -4,6 +4,8 @@ use core::fmt;
 
 /// `WARN_DATA_TRUNCATED`.
 const TRUNCATED: u16 = 1265;
+/// `ER_TRUNCATED_WRONG_VALUE`, which is a note where MySQL drops the time of a date.
+const WRONG_VALUE: u16 = 1292;
 /// `ER_CANT_DROP_FIELD_OR_KEY`, which is a note under `IF EXISTS`.
 const NOT_DROPPED: u16 = 1091;
 
@@ -46,7 +48,9 @@ impl Warning {
     #[must_use]
     pub fn about_rows(warnings: &[Self], empty_enums: usize) -> Option<&Self> {
         // A note may say that a decimal was rounded. Beside empty values, that may be a generated column's.
-        let counts = |warning: &&Self| !warning.is_note || (warning.code == TRUNCATED && empty_enums == 0);
+        let counts = |warning: &&Self| {
+            !warning.is_note || ([TRUNCATED, WRONG_VALUE].contains(&warning.code) && empty_enums == 0)
+        };
         let harmful = warnings.iter().filter(counts).filter(|warning| !HARMLESS.contains(&warning.code));
 
         let other = harmful.clone().find(|warning| warning.code != TRUNCATED);

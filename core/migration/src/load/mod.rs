@@ -9,6 +9,7 @@ mod plan;
 mod reading;
 
 use crate::{
+    case,
     error::{Error, Outcome},
     gate,
     record::{Checkpoint, TableRecord, TableState},
@@ -39,11 +40,13 @@ pub(crate) async fn load<S: Servers>(servers: &S, subtask: &Subtask, writer: &mu
         let why = "the task takes no schema that the source's user can see: check block-allow-list, and the right SELECT";
         return Err(Error::Permanent(why.to_owned()));
     }
+    admit_names(subtask, writer, &again).await?;
     let records = plan::prepare(servers, subtask, writer, &again).await?;
     let checkpoint =
         Checkpoint { position: Some(position.clone()), is_loading: true, ..writer.checkpoint.clone() };
     writer.save(checkpoint, writer::edits(records)).await?;
     servers.report(Report::Reached(position));
+    case::review(&subtask.rules, writer).await?;
     plan::create_tables(servers, writer).await?;
 
     let is_waiting = |table: &&Table| writer.tables[&table.name].state == TableState::Waiting;
@@ -60,6 +63,7 @@ pub(crate) async fn load<S: Servers>(servers: &S, subtask: &Subtask, writer: &mu
 pub(crate) async fn omit<S: Servers>(servers: &S, subtask: &Subtask, writer: &mut Writer<S>) -> Outcome {
     let position = servers.position("").await?;
     let catalog = servers.catalog().await?;
+    admit_names(subtask, writer, &catalog).await?;
     gate::admit_all(servers, &subtask.rules, writer, &Vec::from_iter(&catalog.tables), Some(&position))
         .await?;
 
@@ -74,7 +78,13 @@ pub(crate) async fn omit<S: Servers>(servers: &S, subtask: &Subtask, writer: &mu
     }
     writer
         .save(Checkpoint { position: Some(position), ..writer.checkpoint.clone() }, writer::edits(records))
-        .await
+        .await?;
+    case::review(&subtask.rules, writer).await
+}
+
+async fn admit_names<S: Servers>(subtask: &Subtask, writer: &mut Writer<S>, catalog: &Catalog) -> Outcome {
+    let names = Vec::from_iter(catalog.tables.iter().map(|table| &table.name));
+    case::admit(&subtask.rules, writer, &TableEdits::new(), &names).await
 }
 
 /// Plans the rest of the load, and checks that the rows in the target could be kept up to date until now.

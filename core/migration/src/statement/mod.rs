@@ -3,6 +3,7 @@
 //! The rest of the statement is the target's to understand, and stays as it was written. A parser of all SQL would refuse what
 //! a newer server takes.
 
+mod crossing;
 mod new_columns;
 mod parser;
 mod reach;
@@ -12,6 +13,7 @@ mod tests;
 mod tokens;
 mod types;
 
+pub use crossing::Crossing;
 pub use reach::Programs;
 pub(crate) use shape::{Cascade, Column, Place, Shape};
 pub use tokens::Dialect;

@@ -28,7 +28,7 @@ const UNSTEADY_FUNCTIONS: [&str; 21] = [
 ];
 /// The same without parentheses. `FOR` is that of `NEXT VALUE FOR`.
 const UNSTEADY_WORDS: [&str; 3] = ["CURRENT_USER", "CURRENT_ROLE", "FOR"];
-const CLOCKS: [&str; 12] = [
+pub(super) const CLOCKS: [&str; 12] = [
     "NOW",
     "CURRENT_TIMESTAMP",
     "CURRENT_DATE",

@@ -4,7 +4,10 @@ use super::{
     Effect, ForeignKey, Statement, new_columns,
     tokens::{Dialect, Kind, Token},
 };
-use crate::{name::TableName, rules::Event};
+use crate::{
+    name::{TableName, fold},
+    rules::Event,
+};
 use core::ops::Range;
 
 /// Statements that change no table, by their first word.
@@ -159,8 +162,7 @@ impl<'a> Parser<'a> {
 
     fn identifier(&mut self) -> Option<String> {
         let (Kind::Word(name) | Kind::Quoted(name)) = &self.next()?.kind else { return None };
-        Some(if self.dialect.folds_names { name.to_lowercase() } else { name.clone() })
-            .filter(|it| !it.is_empty())
+        Some(if self.dialect.folds_names { fold(name) } else { name.clone() }).filter(|it| !it.is_empty())
     }
 
     /// Reads names in parentheses.

@@ -142,10 +142,7 @@ fn names(tokens: &[Token], schema: &str) -> Vec<TableName> {
         };
 
         if !schema.is_empty() {
-            names.extend([
-                TableName::new(schema, table),
-                TableName::new(schema.to_lowercase(), table.to_lowercase()),
-            ]);
+            names.extend([TableName::new(schema, table), TableName::new(schema, table).folded()]);
         }
     }
     names

@@ -51,6 +51,10 @@ pub(crate) struct Column {
     pub(crate) is_retyped: bool,
     /// Where an `ALTER` puts it. `None`: where it was.
     pub(crate) place: Option<Place>,
+    /// Its name before an `ALTER` that changes it. `None`: it is new.
+    pub(super) old_name: Option<String>,
+    /// The tokens after its name, of which there is at least one.
+    pub(super) definition: Vec<Token>,
 }
 
 #[derive(Clone, Debug)]
@@ -199,6 +203,8 @@ impl Shape {
             name,
             declared,
             place,
+            old_name: None,
+            definition: definition.to_vec(),
         });
         Some(())
     }
@@ -237,6 +243,7 @@ impl Shape {
 
                 let column = self.columns.last_mut()?;
                 column.is_optional = optional.is_some();
+                column.old_name = Some(old.clone());
                 if column.name != old {
                     self.uncertain.extend([old, column.name.clone()]);
                 }

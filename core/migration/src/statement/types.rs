@@ -21,6 +21,24 @@ pub(crate) struct Type {
     pub(crate) members: Vec<String>,
 }
 
+/// Types that servers convert in the same way.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Family<'a> {
+    Integer,
+    Decimal,
+    Real,
+    Date,
+    Time,
+    /// `DATETIME` and `TIMESTAMP`.
+    Moment,
+    Text,
+    Bytes,
+    /// `ENUM` and `SET`.
+    Choice,
+    Json,
+    Other(&'a str),
+}
+
 impl Type {
     /// Reads the type with which these tokens of `text` begin.
     pub(super) fn read(tokens: &[Token], text: &str) -> Option<Self> {
@@ -68,14 +86,32 @@ impl Type {
         self.name == name
     }
 
+    pub(super) fn family(&self) -> Family<'_> {
+        match self.name.as_str() {
+            "tinyint" | "smallint" | "mediumint" | "int" | "bigint" => Family::Integer,
+            "decimal" => Family::Decimal,
+            "float" | "double" => Family::Real,
+            "date" => Family::Date,
+            "time" => Family::Time,
+            "datetime" | "timestamp" => Family::Moment,
+            "enum" | "set" => Family::Choice,
+            "json" => Family::Json,
+            name if name.ends_with("text") || name.ends_with("char") => Family::Text,
+            name if name.ends_with("blob") || name.ends_with("binary") => Family::Bytes,
+            name => Family::Other(name),
+        }
+    }
+
+    /// Whether it is a `TEXT`, a `BLOB` or `JSON`.
+    pub(super) fn is_long(&self) -> bool {
+        ["text", "blob", "json"].iter().any(|end| self.name.ends_with(end))
+    }
+
     /// Whether a column of this type takes each value of the type `wanted` as it is, or else refuses it. Even a strict session
-    /// rounds fractions, pads bytes and drops spaces.
+    /// rounds fractions, pads bytes and drops spaces, and MySQL's `JSON` rewrites a text.
     pub(crate) fn keeps(&self, wanted: &Self) -> bool {
         let has_decimals =
             |place| self.sizes.get(place).unwrap_or(&0) >= wanted.sizes.get(place).unwrap_or(&0);
-        let is_text = |name: &str| name.ends_with("text") || ["varchar", "json"].contains(&name);
-        let is_bytes = |name: &str| name.ends_with("blob") || name == "varbinary";
-        let is_integer = |name: &str| ["tinyint", "smallint", "mediumint", "int", "bigint"].contains(&name);
 
         match (wanted.name.as_str(), self.name.as_str()) {
             ("decimal", "decimal") => has_decimals(1),
@@ -86,10 +122,14 @@ impl Type {
                 has_decimals(0)
             }
             ("binary", "binary") => self.sizes.first().unwrap_or(&1) == wanted.sizes.first().unwrap_or(&1),
-            (wanted, own) if is_integer(wanted) => is_integer(own) || own == "decimal",
-            (wanted, own) if is_text(own) => is_text(wanted) || wanted == "char",
-            (wanted, own) if is_bytes(own) => is_bytes(wanted) || wanted == "binary",
-            (wanted, own) => own == wanted,
+            (wanted, own) if own == wanted => true,
+            (_, "char" | "binary") => false,
+            _ => matches!(
+                (wanted.family(), self.family()),
+                (Family::Integer, Family::Integer | Family::Decimal)
+                    | (Family::Text | Family::Json, Family::Text)
+                    | (Family::Bytes, Family::Bytes)
+            ),
         }
     }
 }
@@ -133,6 +173,7 @@ mod tests {
             ("char(3)", "longtext", true),
             ("varchar(3)", "char(3)", false),
             ("json", "longtext", true),
+            ("longtext", "json", false),
             ("binary(3)", "binary(4)", false),
             ("varbinary(3)", "binary(3)", false),
             ("NUMERIC(5, 2)", "decimal(5,2)", true),

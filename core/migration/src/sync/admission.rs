@@ -2,6 +2,7 @@
 
 use super::Applier;
 use crate::{
+    case,
     error::Outcome,
     fit::{Gate, Wanted, shape_of},
     gate,
@@ -10,8 +11,24 @@ use crate::{
     servers::{Servers, Session},
     statement::{Effect, Shape, Statement},
 };
+use std::collections::BTreeSet;
 
 impl<S: Servers> Applier<'_, S> {
+    /// Checks, before a statement runs, that the target can tell its tables from all others. To skip it would not help: the rows
+    /// that follow would still go into the other table.
+    pub(super) async fn admit_names(&mut self, statement: &Statement<'_>) -> Outcome {
+        // A table without a record is never dropped.
+        if matches!(statement.effect, Effect::DropTables(_)) {
+            return Ok(());
+        }
+
+        let edits = self.tables(&BTreeSet::new()).edits(&statement.effect, &[])?;
+        let renames =
+            matches!(statement.effect, Effect::RenameTables(_) | Effect::AlterTable { renamed: Some(_), .. });
+        let subjects = if renames { Vec::new() } else { statement.subjects() };
+        case::admit(&self.subtask.rules, self.writer, &edits, &subjects).await
+    }
+
     /// Checks that what the statement says is true of the target. `later`: the `ALTER`s that the target has run since.
     pub(super) async fn admit(
         &mut self,

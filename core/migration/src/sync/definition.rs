@@ -9,7 +9,9 @@ use super::{
     translation::{Origin, Translation},
 };
 use crate::{
+    case,
     error::{Error, Outcome, excerpt},
+    fit::shape_of,
     name::TableName,
     record::{Checkpoint, Pending, TableState},
     servers::{Definition, Report, Servers, Session, Transaction},
@@ -55,8 +57,7 @@ impl<S: Servers> Applier<'_, S> {
                 None => extras.statements.push(text),
             }
         }
-        let context = definition.as_ref().map(|definition| &definition.context);
-        let unwanted = self.run_steps(&steps, order.map(|order| order.id), context).await?;
+        let unwanted = self.run_steps(&steps, order.map(|order| order.id), definition.as_ref()).await?;
 
         for (place, (statement, step)) in statements.iter().enumerate() {
             let has_run = step.is_some_and(|step| !unwanted.contains(&step));
@@ -69,6 +70,7 @@ impl<S: Servers> Applier<'_, S> {
         let keeps_rows = order.is_none_or(|order| definition.is_some() && !order.replace.is_empty());
         let writes = if keeps_rows { self.writes(changes, &edits)? } else { Vec::new() };
 
+        let adds_tables = edits.values().any(Option::is_some);
         let begun = self.position.to_string();
         let obeyed = order.map(|order| order.id).or(self.writer.checkpoint.obeyed);
         self.commit(&extras, &writes, Checkpoint { obeyed, ..self.checkpoint_at(end) }, edits).await?;
@@ -76,7 +78,7 @@ impl<S: Servers> Applier<'_, S> {
             self.servers
                 .report(Report::LeftOut(format!("the transaction at {begun}, as an operator has said")));
         }
-        Ok(())
+        if adds_tables { case::review(&self.subtask.rules, self.writer).await } else { Ok(()) }
     }
 
     /// Plans the statements into which a definition was translated. Unless it `runs` them, they change only records.
@@ -96,6 +98,9 @@ impl<S: Servers> Applier<'_, S> {
 
             let is_ours = statement.concerns(&self.subtask.rules);
             let of_others = if is_ours { self.writer.targets_of_others().await? } else { BTreeSet::new() };
+            if is_ours {
+                self.admit_names(&statement).await?;
+            }
             self.unload(&statement, &of_others).await?;
 
             if runs
@@ -131,7 +136,8 @@ impl<S: Servers> Applier<'_, S> {
 
     pub(super) fn tables<'a>(&'a self, of_others: &'a BTreeSet<TableName>) -> Tables<'a> {
         let allows_rows = self.subtask.allows_rows_in_target;
-        Tables { rules: &self.subtask.rules, records: &self.writer.tables, of_others, allows_rows }
+        let folds = self.writer.lane.session.folds_names();
+        Tables { rules: &self.subtask.rules, records: &self.writer.tables, of_others, allows_rows, folds }
     }
 
     /// Runs each step once, however often this is interrupted. `order` is the order that the steps come from. Returns the places of
@@ -140,8 +146,9 @@ impl<S: Servers> Applier<'_, S> {
         &mut self,
         steps: &[Step],
         order: Option<u64>,
-        context: Option<&S::Context>,
+        definition: Option<&Definition<S::Context>>,
     ) -> Outcome<BTreeSet<usize>> {
+        let context = definition.map(|definition| &definition.context);
         let mut unwanted = BTreeSet::new();
         let is_at_checkpoint = self.unsaved == 0;
         let pending =
@@ -171,8 +178,14 @@ impl<S: Servers> Applier<'_, S> {
                 continue;
             }
 
+            // An operator writes statements for the target.
+            let text = match definition.filter(|_| order.is_none()) {
+                Some(definition) => self.adapt(step, definition).await?,
+                None => step.text.clone(),
+            };
+
             self.note(Pending { order, done, before: Some(before) }).await?;
-            let result = self.writer.session().execute(&step.text, context).await;
+            let result = self.writer.session().execute(&text, context).await;
             // An operator who now mends the target must not make it look as if the statement had been run.
             if matches!(result, Err(Error::Rejected(_))) {
                 self.note(Pending { order, done, before: None }).await?;
@@ -183,6 +196,31 @@ impl<S: Servers> Applier<'_, S> {
             self.pause_behind(order, done, error).await?;
         }
         Ok(unwanted)
+    }
+
+    /// The text that the target runs for a step. Fails if MariaDB and MySQL may make different values of its table's rows.
+    async fn adapt(&mut self, step: &Step, definition: &Definition<S::Context>) -> Outcome<String> {
+        let session = self.writer.session();
+        let Some(crossing) = session.crossing(&definition.context) else { return Ok(step.text.clone()) };
+
+        let name = &step.subjects[0];
+        let text = Statement::parse(&step.text, "", definition.dialect).across(crossing);
+        let statement = Statement::parse(&text, "", definition.dialect);
+        if matches!(statement.effect, Effect::AlterTable { .. })
+            && let Some(copy) = session.definition(name).await?
+        {
+            let copy = shape_of(name, &copy).map_err(Error::Rejected)?;
+            for (column, condition) in statement.doubts(&copy, crossing) {
+                if session.has_row(name, &condition).await? {
+                    return Err(Error::Rejected(format!(
+                        "MariaDB and MySQL differ here, so {column} of {name} may get other values than the source has. \
+                         Load the table again, or replace this by itself and run `quorate task verify`: {}",
+                        excerpt(&text)
+                    )));
+                }
+            }
+        }
+        Ok(text)
     }
 
     /// Fails with an error, if there is one, so that the next run goes on behind the step at the place `done`.

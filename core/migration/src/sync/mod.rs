@@ -15,9 +15,10 @@ use crate::{
     servers::{Change, Expectation, Halt, Log, Report, Servers, Session, Transaction, Write},
     subtask::Subtask,
     task::Order,
+    warned,
     writer::{TableEdits, Writer},
 };
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Where the changes of a table go, and what they may meet there. `None`: the task does not take the table.
 type Destination = Option<(TableName, Expectation)>;
@@ -235,12 +236,13 @@ impl<S: Servers> Applier<'_, S> {
         for (name, value) in &extras.records {
             session.set_record(name, value.as_deref()).await?;
         }
+        let caveat = warned::note_caveats(self.servers, session).await?;
 
         let position = checkpoint.position.clone().expect("a transaction has an end");
         self.writer.commit(checkpoint, tables).await?;
         self.position = position;
         self.unsaved = 0;
-        Ok(())
+        caveat.map_or(Ok(()), Err)
     }
 
     /// The changes that the target gets. `edits` are records that the same transaction writes.
@@ -278,6 +280,9 @@ impl<S: Servers> Applier<'_, S> {
             _ if rules.lets_differ(table) => Expectation::FilteredRows,
             _ => Expectation::SameRows,
         };
+        if record.is_none() {
+            self.tables(&BTreeSet::new()).require_apart(table)?;
+        }
         Ok(Some((rules.route(table)?, expectation)))
     }
 }

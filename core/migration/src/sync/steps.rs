@@ -1,6 +1,7 @@
 //! Decides what the target runs for a statement of the source, and what becomes of the records of its tables.
 
 use crate::{
+    case,
     error::{Error, Outcome, excerpt},
     name::{TableName, quote},
     record::{TableRecord, TableState},
@@ -88,6 +89,15 @@ pub(super) struct Tables<'a> {
     pub(super) of_others: &'a BTreeSet<TableName>,
     /// Whether the task may take tables of the target that have rows.
     pub(super) allows_rows: bool,
+    /// Whether the target ignores the case of names.
+    pub(super) folds: bool,
+}
+
+fn merged(target: &TableName, text: &str) -> Error {
+    Error::Rejected(format!(
+        "several tables are merged into {target}, and this is for one: {}",
+        excerpt(text)
+    ))
 }
 
 impl Tables<'_> {
@@ -102,11 +112,37 @@ impl Tables<'_> {
     fn own_target(&self, name: &TableName, text: &str) -> Outcome<TableName> {
         let target = self.rules.route(name)?;
         if self.is_merged(name)? {
-            let why =
-                format!("several tables are merged into {target}, and this is for one: {}", excerpt(text));
-            return Err(Error::Rejected(why));
+            return Err(merged(&target, text));
         }
         Ok(target)
+    }
+
+    /// Fails if only its case tells a table from one that has its place in the target.
+    pub(super) fn require_apart(&self, name: &TableName) -> Outcome {
+        case::require_apart(self.rules, self.folds, self.records.keys().chain([name]), self.of_others)
+    }
+
+    /// The renames that the target needs for these of the source. It may have one name for both the old and the new.
+    fn renames_in_target(&self, pairs: &[(TableName, TableName)], text: &str) -> Outcome<Vec<String>> {
+        let mut targets = BTreeMap::from_iter(self.records.values().map(|it| (&it.name, it.target.clone())));
+        let mut renames = Vec::new();
+
+        for (old, new) in pairs {
+            let from = self.rules.route(old)?;
+            let to = self.rules.route(new)?;
+            targets.remove(old);
+            targets.remove(new);
+            if let Some(shared) = targets.values().chain(self.of_others).find(|it| [&from, &to].contains(it))
+            {
+                return Err(merged(shared, text));
+            }
+
+            if !from.is_same(&to, self.folds) {
+                renames.push(format!("{from} TO {to}"));
+            }
+            targets.insert(new, to);
+        }
+        Ok(renames)
     }
 
     fn in_schema<'a>(&'a self, schema: &'a TableName) -> impl Iterator<Item = &'a TableName> {
@@ -156,7 +192,10 @@ impl Tables<'_> {
 
             Effect::DropTables(names) => {
                 for name in names {
-                    if is_taken(name)? {
+                    // What the target has under this name may be the copy of a table that is spelled differently.
+                    if is_taken(name)?
+                        && (self.records.contains_key(name) || self.require_apart(name).is_ok())
+                    {
                         steps.push(drop_table(name)?);
                     }
                 }
@@ -232,7 +271,7 @@ impl Tables<'_> {
         let mut left_out = None;
         for name in statement.subjects() {
             if is_taken(name)? {
-                subjects.push(self.own_target(name, text)?);
+                subjects.push(self.rules.route(name)?);
             } else {
                 left_out = Some(name);
             }
@@ -245,7 +284,30 @@ impl Tables<'_> {
                  of a table, replace this by its ALTER, and set online-ddl for the next: {}",
                 excerpt(text)
             ))),
+            None if let Effect::RenameTables(pairs) = &statement.effect => {
+                let renames = self.renames_in_target(pairs, text)?;
+                let text = if renames.len() == pairs.len() {
+                    statement.rewritten(|name| self.rules.route(name))?
+                } else {
+                    format!("RENAME TABLE {}", renames.join(", "))
+                };
+
+                let dialect = Dialect { folds_names: self.folds, ..Dialect::default() };
+                let swaps_rows = Statement::parse(&text, "", dialect).swaps_rows();
+                Ok((!renames.is_empty()).then_some(Step {
+                    text,
+                    subjects,
+                    condition: Condition::Always,
+                    swaps_rows,
+                }))
+            }
             None => {
+                if let Effect::AlterTable { table, renamed: Some(new), .. } = &statement.effect {
+                    self.renames_in_target(&[(table.clone(), new.clone())], text)?;
+                } else {
+                    statement.subjects().iter().try_for_each(|name| self.own_target(name, text).map(drop))?;
+                }
+
                 let text = statement.rewritten(|name| self.rules.route(name))?;
                 let invents_values =
                     matches!(statement.effect, Effect::AlterTable { invents_values: true, .. });

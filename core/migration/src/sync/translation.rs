@@ -92,6 +92,7 @@ impl<S: Servers> Applier<'_, S> {
         for name in names.into_iter().filter(|name| rules.selects(name)) {
             let target = rules.route(&name)?;
             if !self.writer.tables.contains_key(&name)
+                && self.tables(&BTreeSet::new()).require_apart(&name).is_ok()
                 && self
                     .writer
                     .session()

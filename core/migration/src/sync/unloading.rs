@@ -72,9 +72,11 @@ impl<S: Servers> Applier<'_, S> {
             }
         }
 
+        let folds = self.writer.session().folds_names();
         let mut next = 0;
         while let Some(parent) = found.get(next).map(|record| record.target.clone()) {
-            let own = children.extract_if(.., |(keys, _)| keys.iter().any(|key| key.parent == parent));
+            let own = children
+                .extract_if(.., |(keys, _)| keys.iter().any(|key| key.parent.is_same(&parent, folds)));
             found.extend(own.map(|(_, record)| record));
             next += 1;
         }

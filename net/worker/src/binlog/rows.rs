@@ -2,6 +2,7 @@
 
 use super::{
     bytes::{Input, Parsed, inflate},
+    event,
     table::Table,
     value::{self, Cell},
 };
@@ -39,6 +40,15 @@ impl Format {
     }
 }
 
+/// Whether an event has the last rows of its statement, of whichever table.
+pub(crate) fn ends_statement(event_type: u8, event: &[u8]) -> bool {
+    const END_OF_STATEMENT: u8 = 1;
+
+    // The flags follow the table's id.
+    let has_rows = Format::of(event_type).is_some() || event_type == event::PARTIAL_UPDATE_ROWS;
+    has_rows && event.get(6).is_some_and(|flags| flags & END_OF_STATEMENT != 0)
+}
+
 /// The value of each column of a table. `None`: the event leaves it out.
 pub(crate) type Image<'a> = Vec<Option<Cell<'a>>>;
 
@@ -51,21 +61,17 @@ pub(crate) struct Rows<'a> {
     after: Option<Cow<'a, [u8]>>,
     /// Whether the session had `foreign_key_checks` on.
     pub(crate) checks_foreign_keys: bool,
-    /// Whether these are the last rows of their statement.
-    pub(crate) ends_statement: bool,
     pub(crate) images: Cow<'a, [u8]>,
 }
 
 impl<'a> Rows<'a> {
     pub(super) fn read(event: &'a [u8], format: Format) -> Parsed<Self> {
-        const END_OF_STATEMENT: u64 = 1;
         const NO_FOREIGN_KEY_CHECKS: u64 = 2;
 
         let mut input = Input(event);
         let table_id = input.little_endian(6)?;
         let flags = input.little_endian(2)?;
         let checks_foreign_keys = flags & NO_FOREIGN_KEY_CHECKS == 0;
-        let ends_statement = flags & END_OF_STATEMENT != 0;
         if format.is_second_version {
             // The length counts its own two bytes. The rest names partitions.
             let length = input.little_endian(2)?;
@@ -78,7 +84,7 @@ impl<'a> Rows<'a> {
         let after = bitmap(format.change != Change::Delete)?.map(Cow::from);
 
         let images = if format.is_compressed { inflate(input.0)?.into() } else { input.0.into() };
-        Ok(Self { table_id, columns, before, after, checks_foreign_keys, ends_statement, images })
+        Ok(Self { table_id, columns, before, after, checks_foreign_keys, images })
     }
 
     /// Whether these are updates or deletes.

@@ -4,20 +4,23 @@ use super::{
     json,
     layout::{Column, Kind, Layout},
     log::RowsEvent,
-    sql, zoned,
+    misread, sql,
+    trail::Trail,
+    zoned,
 };
 use crate::{
     binlog::{bytes::Input, rows::Image, table::Layout as Stored, value::Cell},
     mysql::Flavor,
 };
 use quorate_migration::{
+    cascades::Losses,
     error::{Error, Outcome},
     name::{TableName, quote},
     order::Ties,
     servers::Expectation,
 };
 use serde_json::Value;
-use std::{io::Write as _, ops::Range};
+use std::{collections::BTreeSet, io::Write as _, ops::Range};
 
 /// What a statement needs of its session.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -69,8 +72,23 @@ pub(super) struct TargetTable {
     pub(super) flavor: Flavor,
     /// The places of the columns that foreign keys refer to. `None`: that was not asked yet.
     pub(super) referenced: Option<Vec<usize>>,
+    /// `None`: that was not asked yet, or the table has a key.
+    pub(super) losses: Option<Losses>,
     /// The places of the [columns whose values are checked](zoned).
     pub(super) zoned: Vec<usize>,
+    /// The places of the [columns whose JSON is examined](misread::columns).
+    pub(super) documents: Vec<usize>,
+    /// Whether the operator accepts that its columns change values.
+    pub(super) is_trusted: bool,
+}
+
+impl TargetTable {
+    /// Whether a column is generated, and may get another value than a source of this flavor has stored.
+    fn recomputes(&self, place: usize, source: Flavor) -> bool {
+        let Column { is_generated, is_virtual, .. } = self.layout.columns[place];
+        self.zoned.contains(&place)
+            || (source != self.flavor && is_generated && !is_virtual && !self.is_trusted)
+    }
 }
 
 /// A column that both the log and the target have.
@@ -92,6 +110,8 @@ pub(super) struct Renderer<'a> {
     /// Which of `columns` identify a row. `None`: all of them, and several rows may be equal.
     key: Option<Vec<usize>>,
     input: Input<'a>,
+    /// The columns that have got JSON which the target [will misread](misread).
+    pub(super) misread: BTreeSet<String>,
 }
 
 impl<'a> Renderer<'a> {
@@ -114,7 +134,7 @@ impl<'a> Renderer<'a> {
             let place = if event.table.has_names { table.layout.place(&logged.name) } else { Some(in_log) };
 
             match place.and_then(|place| Some((place, table.layout.columns.get(place)?))) {
-                Some((in_target, column)) if table.zoned.contains(&in_target) => {
+                Some((in_target, column)) if table.recomputes(in_target, event.flavor) => {
                     zoned.push(Shared { in_log, in_target, column, quoted: quote(&column.name) });
                 }
                 Some((_, column)) if column.is_generated => {}
@@ -130,11 +150,21 @@ impl<'a> Renderer<'a> {
         let shared = |place: &usize| columns.iter().position(|it| it.in_target == *place);
         let key = table.layout.keys.iter().find_map(|key| key.iter().map(shared).collect());
         let input = Input(&event.rows.images);
-        Ok(Self { event, table, table_sql: table.name.to_string(), expectation, columns, zoned, key, input })
+        Ok(Self {
+            event,
+            table,
+            table_sql: table.name.to_string(),
+            expectation,
+            columns,
+            zoned,
+            key,
+            input,
+            misread: BTreeSet::new(),
+        })
     }
 
     /// The statements for the next row; none after the last.
-    pub(super) fn next(&mut self) -> Outcome<Vec<Statement>> {
+    pub(super) fn next(&mut self, trail: &mut Trail) -> Outcome<Vec<Statement>> {
         if self.input.is_empty() {
             return Ok(Vec::new());
         }
@@ -148,19 +178,38 @@ impl<'a> Renderer<'a> {
             new.clone_from(old);
         }
 
+        if let Some(new) = after.as_ref().filter(|_| self.event.flavor == Flavor::MariaDb) {
+            self.examine_documents(new);
+        }
+
         let replaces = self.expectation == Expectation::AnyRows && self.key.is_some();
         let mut statements = match (&before, &after) {
             (None, Some(new)) => vec![self.insert(new, replaces)?],
-            (Some(old), None) => vec![self.delete(old)?],
-            (Some(old), Some(new)) if replaces => vec![self.delete(old)?, self.insert(new, true)?],
+            (Some(old), None) => vec![self.delete(old, trail)?],
+            (Some(old), Some(new)) if replaces => vec![self.delete(old, trail)?, self.insert(new, true)?],
             (Some(old), Some(new)) => vec![self.update(old, new)?],
             (None, None) => unreachable!("a row has an image"),
         };
 
+        if let Some(new) = after.as_ref().filter(|_| self.event.logs_cascades && self.key.is_none()) {
+            match before.filter(|_| !self.event.rows.checks_foreign_keys) {
+                Some(old) => trail.change(&self.deletion(&old)?.sql, self.deletion(new)?.sql),
+                None if trail.has_changes() => trail.revive(&self.deletion(new)?.sql),
+                None => {}
+            }
+        }
         if let Some(new) = after.filter(|_| !self.zoned.is_empty()) {
             statements.push(self.check_zoned(&new)?);
         }
         Ok(statements)
+    }
+
+    fn examine_documents(&mut self, row: &Image<'_>) {
+        for shared in self.columns.iter().filter(|it| self.table.documents.contains(&it.in_target)) {
+            if matches!(&row[shared.in_log], Some(Cell::Text { bytes, .. }) if misread::is_misread(bytes)) {
+                self.misread.insert(format!("{}.{}", self.table_sql, shared.quoted));
+            }
+        }
     }
 
     /// The statement that fails if the target has computed other values for a row than the source.
@@ -199,13 +248,26 @@ impl<'a> Renderer<'a> {
         Ok(self.with_parts(statement, row, RowChange::Insert, false))
     }
 
-    fn delete(&self, row: &Image<'_>) -> Outcome<Statement> {
+    /// The statement that deletes a row as the log has it.
+    fn deletion(&self, row: &Image<'_>) -> Outcome<Statement> {
         let mut statement = Statement::default();
         statement.modes.cascades = self.cascades(|_| true);
 
         _ = write!(statement.sql, "DELETE FROM {}", self.table_sql);
-        let statement = self.with_condition(statement, row)?;
-        if self.event.follows_delete && self.key.is_some() {
+        self.with_condition(statement, row)
+    }
+
+    fn delete(&self, row: &Image<'_>, trail: &mut Trail) -> Outcome<Statement> {
+        let mut statement = self.deletion(row)?;
+
+        // No equal row can be deleted in the place of one that is gone: a cascade takes all that are equal.
+        let may_be_gone = if self.event.logs_cascades {
+            trail.delete(&mut statement.sql)
+        } else {
+            self.event.follows_delete
+                && (self.key.is_some() || self.losses().is_some_and(|it| it.explains_absence))
+        };
+        if may_be_gone {
             return Ok(Statement { must_find: None, ..statement });
         }
         Ok(self.with_parts(statement, row, RowChange::Delete, false))
@@ -278,6 +340,11 @@ impl<'a> Renderer<'a> {
         is_referenced && self.event.may_cascade && self.expectation != Expectation::AnyRows
     }
 
+    /// What cascades that the log lacks may have done to these rows since their statement has read them.
+    fn losses(&self) -> Option<&Losses> {
+        self.table.losses.as_ref().filter(|_| self.event.follows_delete)
+    }
+
     /// Ends a statement with the condition that finds a row.
     fn with_condition(&self, mut statement: Statement, row: &Image<'_>) -> Outcome<Statement> {
         statement.must_find = (self.expectation == Expectation::SameRows).then_some(1);
@@ -291,9 +358,21 @@ impl<'a> Renderer<'a> {
             return Ok(statement);
         }
 
+        let mut nulls = Vec::new();
         for (place, shared) in self.columns.iter().enumerate() {
             statement.sql.extend_from_slice(if place == 0 { b"" } else { b" AND " });
-            self.push_exact_match(&mut statement, shared, row)?;
+            if self.losses().is_some_and(|it| it.nulled.contains(&shared.column.name.to_lowercase())) {
+                _ = write!(statement.sql, "({} IS NULL OR ", shared.quoted);
+                self.push_exact_match(&mut statement, shared, row)?;
+                statement.sql.push(b')');
+                nulls.push(format!("ISNULL({})", shared.quoted));
+            } else {
+                self.push_exact_match(&mut statement, shared, row)?;
+            }
+        }
+        // While a row still has the logged value, its parent exists, and a row with NULL is another one.
+        if !nulls.is_empty() {
+            _ = write!(statement.sql, " ORDER BY {}", nulls.join("+"));
         }
         statement.sql.extend_from_slice(b" LIMIT 1");
         Ok(statement)
@@ -341,6 +420,14 @@ impl<'a> Renderer<'a> {
             (Cell::Ready(Value::Null), _) => sql.extend_from_slice(b"NULL"),
             (Cell::Float(number), _) => _ = write!(sql, "{:e}", f64::from(*number)),
             (Cell::Binary(bytes), _) => sql::push_string(sql, sql::BINARY, bytes),
+            // The gate does not see this if MariaDB's statement says `JSON`, or if an older version has created the table.
+            (Cell::Text { .. }, _) if shared.column.kind == Kind::Json && !self.table.is_trusted => {
+                return Err(Error::Rejected(format!(
+                    "{} has {} as json, which would change values of the source's text; alter it to LONGTEXT and resume, or \
+                     add table_schema to ignore-checking-items",
+                    self.table.name, shared.column.name
+                )));
+            }
             (Cell::Text { bytes, .. }, _) => {
                 let charset = self.event.charsets[shared.in_log].as_deref().or(shared.column.charset());
                 sql::push_string(
@@ -360,6 +447,9 @@ impl<'a> Renderer<'a> {
             }
             (Cell::Ready(Value::String(digits)), Stored::Decimal { .. } | Stored::Year) => {
                 sql.extend(digits.bytes());
+            }
+            (Cell::Ready(Value::String(text)), Stored::Json { .. }) if shared.column.kind != Kind::Json => {
+                sql::push_string(sql, "utf8mb4", json::printed(text).as_bytes());
             }
             (Cell::Ready(Value::String(text)), Stored::Json { .. }) => {
                 json::push(sql, json::printed(text).as_bytes());

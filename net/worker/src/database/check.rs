@@ -3,6 +3,7 @@
 use super::{
     Target, fit,
     grants::Grants,
+    misread,
     session::Session,
     source::{Described, Source},
     sql,
@@ -12,6 +13,7 @@ use super::{
 use crate::mysql::{Flavor, Server};
 use mysql_async::prelude::Queryable as _;
 use quorate_migration::{
+    case,
     error::{Error, Outcome},
     name::TableName,
     record::CUT_OVER,
@@ -192,6 +194,13 @@ impl Check<'_> {
             }
         }
 
+        let names = tables.iter().map(|described| &described.table.name);
+        if let Err(error) =
+            case::require_apart(&self.target.rules, session.folds_names(), names, &BTreeSet::new())
+        {
+            self.fail(error.to_string());
+        }
+
         let records = session.records_table();
         let needs = routed
             .iter()
@@ -323,6 +332,14 @@ impl Check<'_> {
     ) -> Outcome {
         self.findings.extend(fit::refusal(session, table, layout, name).await?.map(Finding::Failure));
 
+        if (source.settings.flavor(), session.connection.settings.flavor())
+            == (Flavor::MariaDb, Flavor::MySql)
+        {
+            for column in layout.columns.iter().filter(|it| misread::is_declared(&table.definition, it)) {
+                self.warn(format!("{} of {} {}", column.name, table.name, misread::CAVEAT));
+            }
+        }
+
         // A table that is not there has nothing to compare: what counts is whether it can be created.
         let Some(copy) = session.definition(name).await? else {
             if self.mode == Mode::Incremental {
@@ -339,7 +356,8 @@ impl Check<'_> {
             return self.require_syntax(session, table).await;
         };
 
-        let gate = fit::gate(&source.settings, self.target);
+        let mut gate = fit::gate(&source.settings, self.target);
+        gate.tells_case = !session.folds_names();
         let mismatches = gate.compare(&self.target.rules, (&table.name, &table.definition), (name, &copy));
         let finding = if gate.trusts_target || self.redefined.contains(&table.name) {
             Finding::Warning

@@ -41,7 +41,7 @@ const EXPLICIT_DEFAULTS: &str = "explicit_defaults_for_timestamp";
 
 pub(super) struct Context {
     variables: Variables,
-    flavor: Flavor,
+    pub(super) flavor: Flavor,
     /// When the statement began, in seconds since 1970.
     began: u32,
     /// The name of the source's own time zone, such as `CET`.

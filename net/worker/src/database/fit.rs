@@ -7,7 +7,7 @@ use quorate_migration::{
     error::{Error, Outcome},
     fit::Gate,
     name::TableName,
-    servers::Table,
+    servers::{Session as _, Table},
     task::Precondition,
 };
 use quorate_net::rt;
@@ -20,10 +20,15 @@ pub(super) async fn require_no_loop(
     tables: &[Table],
 ) -> Outcome {
     let rules = &target.rules;
+    let folds = session.folds_names();
     let mut targets = tables.iter().filter_map(|table| rules.route(&table.name).ok());
 
     // The task reads no table that it writes, so even one server makes no loop.
-    let Some(read_back) = targets.find(|name| rules.selects(name)) else { return Ok(()) };
+    let Some(read_back) =
+        targets.find(|name| rules.selects(name) || (folds && rules.selects(&name.folded())))
+    else {
+        return Ok(());
+    };
 
     // Addresses and ids prove nothing, but a lock is seen only on its own server.
     let lock = format!("'quorate/{:016x}'", rt::random());

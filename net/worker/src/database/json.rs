@@ -33,14 +33,20 @@ pub(super) fn push(sql: &mut Vec<u8>, text: &[u8]) {
     sql.push(b')');
 }
 
+/// A double as MySQL prints it, if that is without an exponent.
+fn plain(double: f64) -> Option<String> {
+    let is_whole = double.fract() == 0.0;
+    let is_plain =
+        double == 0.0 || PLAIN_DOUBLES.contains(&double.abs()) || (!is_whole && double.abs() > 1.0);
+    is_plain.then(|| if is_whole { format!("{double}.0") } else { double.to_string() })
+}
+
 /// The literal for a number that MySQL would not read back from its text. `None`: it would, or this is no number.
 fn literal(text: &str) -> Option<String> {
     let is_integer = text.parse::<i64>().is_ok() || text.parse::<u64>().is_ok();
     let double = text.parse::<f64>().ok().filter(|_| !is_integer)?;
 
-    let printed = if double.fract() == 0.0 { format!("{double}.0") } else { double.to_string() };
-    let is_plain_double = printed == text && (double == 0.0 || PLAIN_DOUBLES.contains(&double.abs()));
-    if is_plain_double {
+    if plain(double).is_some_and(|printed| printed == text) {
         (text.len() > EXACT_CHARACTERS).then(|| format!("{text}e0"))
     } else {
         Some(text.to_owned())
@@ -71,7 +77,9 @@ pub(super) fn printed(text: &str) -> String {
         return format!("[{}]", Vec::from_iter(items.iter().map(|item| printed(item.get()))).join(", "));
     }
     let Ok(members) = serde_json::from_str::<BTreeMap<String, &RawValue>>(text) else {
-        return if text.starts_with('"') { text.to_owned() } else { text.replace('+', "") };
+        let double = text.parse().ok().filter(|_| text.contains('e'));
+        return double
+            .map_or_else(|| text.to_owned(), |it| plain(it).unwrap_or_else(|| text.replace('+', "")));
     };
 
     let mut members = Vec::from_iter(members);
@@ -99,6 +107,9 @@ mod tests {
 
     #[test]
     fn a_text_from_the_log_is_printed_as_mysql_prints_it() {
-        assert_eq!(printed(r#"{"aa,":[1.50,1e+30],"b":"+"}"#), r#"{"b": "+", "aa,": [1.50, 1e30]}"#);
+        assert_eq!(
+            printed(r#"{"aa,":[1.50,1e+30,1e-7],"b":"+"}"#),
+            r#"{"b": "+", "aa,": [1.50, 1e30, 0.0000001]}"#
+        );
     }
 }

@@ -16,12 +16,12 @@ use crate::{
         charsets::Charsets,
         event,
         output::{Output, Unread},
-        rows::{Change as Kind, Format, Rows},
+        rows::{Change as Kind, Format, Rows, ends_statement},
         table::Table,
         variables::Variables,
     },
     endpoint::{from_worker, to_worker},
-    mysql::{Server, Settings},
+    mysql::{Flavor, Server, Settings},
 };
 use mysql_async::binlog::events::{Event, QueryEvent};
 use quorate_migration::{
@@ -55,12 +55,19 @@ const OF_SESSION: u16 = 4;
 pub(super) struct RowsEvent {
     pub(super) table: Arc<Table>,
     pub(super) rows: Rows<'static>,
+    /// The source's.
+    pub(super) flavor: Flavor,
     /// The character set of each column, if it has text and the log says which.
     pub(super) charsets: Arc<[Option<String>]>,
     /// Whether foreign keys may have changed rows that the log does not have.
     pub(super) may_cascade: bool,
-    /// Whether their statement has deleted from another table before. A server may log a row that this has taken along.
+    /// Whether their statement has deleted from another table before. A server may log a row as it was before
+    /// that delete cascaded.
     pub(super) follows_delete: bool,
+    /// Whether the log has the rows that foreign keys change. They come without checks of foreign keys.
+    pub(super) logs_cascades: bool,
+    /// A number that only the events of one statement share.
+    pub(super) statement: u64,
 }
 
 enum Item {
@@ -181,6 +188,12 @@ struct Collector {
     offset: u64,
     definition: Option<Definition<Context>>,
     changes: Vec<Change<RowsEvent>>,
+    /// Counts the statements that change rows.
+    statement: u64,
+    /// Whether the last event has ended one.
+    has_statement_ended: bool,
+    /// The tables from which the current statement has deleted, with cascades that the log lacks.
+    deleted_from: Vec<TableName>,
     bytes: usize,
 }
 
@@ -209,6 +222,9 @@ impl Collector {
             time: 0,
             definition: None,
             changes: Vec::new(),
+            statement: 0,
+            has_statement_ended: false,
+            deleted_from: Vec::new(),
             bytes: 0,
         }
     }
@@ -247,6 +263,12 @@ impl Output for Collector {
         self.time = if header.timestamp() == 0 { self.time } else { header.timestamp() };
         self.flags = header.flags_raw();
         self.offset = header.log_pos().checked_sub(header.event_size()).map_or(self.offset, u64::from);
+
+        if self.has_statement_ended {
+            self.statement += 1;
+            self.deleted_from.clear();
+        }
+        self.has_statement_ended = ends_statement(header.event_type_raw(), event.data());
         if self.gtids.is_none() {
             return Ok(());
         }
@@ -342,14 +364,21 @@ impl Output for Collector {
             known.ok_or_else(|| format!("{name} has the collation {id}, which the server does not list"))
         };
         let charsets = table.columns.iter().map(|column| column.collation.map(charset).transpose());
-        let before =
-            self.changes.last().filter(|it| it.event == rules::Event::Delete && !it.rows.rows.ends_statement);
+        let logs_cascades = self.settings.logs_cascades();
+        let may_cascade = rows.checks_foreign_keys && !logs_cascades;
+
+        if may_cascade && format.change == Kind::Delete && !self.deleted_from.contains(&name) {
+            self.deleted_from.push(name.clone());
+        }
+
         let rows = RowsEvent {
-            follows_delete: before
-                .is_some_and(|it| it.rows.may_cascade && (it.table != name || it.rows.follows_delete)),
+            follows_delete: format.change == Kind::Delete && self.deleted_from.len() > 1,
+            logs_cascades,
+            statement: self.statement,
             table: Arc::clone(table),
+            flavor: self.settings.flavor(),
             charsets: charsets.collect::<Result<_, _>>()?,
-            may_cascade: rows.checks_foreign_keys && !self.settings.logs_cascades(),
+            may_cascade,
             rows: rows.into_owned(),
         };
 

@@ -1,5 +1,6 @@
 //! A migration into a database: answers what `quorate_migration` asks, with real servers.
 
+mod canonical;
 mod changes;
 mod check;
 mod connection;
@@ -13,14 +14,17 @@ mod json;
 mod layout;
 mod log;
 mod merge;
+mod misread;
 mod programs;
 mod progress;
 mod ranges;
+mod recomputed;
 mod session;
 mod snapshot;
 mod source;
 mod sql;
 mod tidb;
+mod trail;
 mod unseen;
 mod verify;
 mod xa;

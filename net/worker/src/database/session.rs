@@ -8,11 +8,16 @@ use super::{
     layout::{self, Layout},
     log::RowsEvent,
     merge::Merger,
+    misread,
     snapshot::Values,
-    sql, tidb, zoned,
+    sql, tidb,
+    trail::Trail,
+    zoned,
 };
+use crate::mysql::Flavor;
 use mysql_async::prelude::{FromRow, Queryable as _};
 use quorate_migration::{
+    cascades,
     error::{Error, Outcome},
     fit::Warning,
     gate,
@@ -20,6 +25,7 @@ use quorate_migration::{
     name::{TableName, quote},
     record::{self, CHECKPOINT, Checkpoint},
     servers::{self, Expectation, Halt, Write},
+    statement::{self, Crossing, Effect},
     task::Precondition,
 };
 use quorate_net::worker::Unit;
@@ -53,6 +59,8 @@ pub(super) struct Session {
     ordered: BTreeSet<TableName>,
     /// Those of the last statement that was executed.
     warnings: Vec<Warning>,
+    /// The columns that have got [misread] JSON from the last changes.
+    misread: BTreeSet<String>,
     /// The run under whose lease it writes. `None`: it is an operator's.
     pub(super) unit: Option<Unit>,
 }
@@ -70,6 +78,7 @@ impl Session {
             references: None,
             ordered: BTreeSet::new(),
             warnings: Vec::new(),
+            misread: BTreeSet::new(),
             unit: None,
         })
     }
@@ -168,11 +177,6 @@ impl Session {
         format!("'{}{lane}'", self.target.lock_prefix())
     }
 
-    /// Whether the server takes names of tables and schemas that differ only in case for the same.
-    fn folds_names(&self) -> bool {
-        self.connection.settings.get("lower_case_table_names") != Some("0")
-    }
-
     pub(super) async fn text_of_definition(&mut self, name: &TableName) -> Outcome<Option<String>> {
         let text = layout::definition(&mut self.connection.conn, name).await;
         let text = text.map_err(|error| self.target.endpoint.failed(&error))?;
@@ -192,18 +196,29 @@ impl Session {
                 return Err(Error::Rejected(format!("{name} cannot be written in the target: {obstacle}")));
             }
 
+            let is_trusted = self.target.task.ignores(Precondition::TableSchema);
+            let flavor = self.connection.settings.flavor();
             let mut zoned = Vec::new();
-            if layout.has_generated() && !self.target.task.ignores(Precondition::TableSchema) {
+            if layout.has_generated() && !is_trusted {
                 let definition = self.text_of_definition(name).await?.unwrap_or_default();
                 zoned.extend(zoned::columns(&definition, &layout).into_iter().map(|(place, _)| place));
             }
+            let mut documents = Vec::new();
+            if flavor == Flavor::MySql && layout.columns.iter().any(misread::may_be_json) && !is_trusted {
+                documents =
+                    misread::columns(&self.text_of_definition(name).await?.unwrap_or_default(), &layout);
+            }
+
             self.tables.insert(
                 name.clone(),
                 TargetTable {
                     name: name.clone(),
                     layout,
-                    flavor: self.connection.settings.flavor(),
+                    flavor,
                     referenced: None,
+                    losses: None,
+                    is_trusted,
+                    documents,
                     zoned,
                 },
             );
@@ -214,29 +229,38 @@ impl Session {
     /// Finds the columns of a described table that foreign keys refer to. That is slow on a server with many tables.
     async fn find_references(&mut self, name: &TableName) -> Outcome {
         if self.references.is_none() {
-            let query = "SELECT DISTINCT REFERENCED_TABLE_SCHEMA, REFERENCED_TABLE_NAME, REFERENCED_COLUMN_NAME \
+            // In MariaDB, `DISTINCT` would take names that differ only in case for one.
+            let query = "SELECT REFERENCED_TABLE_SCHEMA, REFERENCED_TABLE_NAME, REFERENCED_COLUMN_NAME \
                 FROM information_schema.KEY_COLUMN_USAGE WHERE REFERENCED_TABLE_NAME IS NOT NULL";
             let rows = self.query::<(String, String, String)>(query).await?.into_iter();
             self.references =
                 Some(rows.map(|(schema, table, column)| (TableName::new(schema, table), column)).collect());
         }
 
-        let folds_names = self.folds_names();
-        let is_it = |parent: &TableName| {
-            parent == name
-                || (folds_names && parent.to_string().to_lowercase() == name.to_string().to_lowercase())
-        };
+        let folds = servers::Session::folds_names(self);
         let table = self.tables.get_mut(name).expect("the table is described");
-        let columns = self.references.iter().flatten().filter(|(parent, _)| is_it(parent));
+        let columns = self.references.iter().flatten().filter(|(parent, _)| parent.is_same(name, folds));
         table.referenced = Some(columns.filter_map(|(_, column)| table.layout.place(column)).collect());
         Ok(())
     }
 
-    async fn queue(&mut self, write: &Write<'_, RowsEvent>, merger: &mut Merger) -> Outcome {
+    async fn queue(
+        &mut self,
+        write: &Write<'_, RowsEvent>,
+        merger: &mut Merger,
+        trail: &mut Trail,
+    ) -> Outcome {
         let needs_references = write.rows.may_cascade && write.rows.rows.has_old_rows();
         if self.describe(&write.table).await?.referenced.is_none() && needs_references {
             self.find_references(&write.table).await?;
         }
+
+        let TargetTable { layout, losses, .. } = &self.tables[&write.table];
+        if write.rows.follows_delete && layout.keys.is_empty() && losses.is_none() {
+            let losses = cascades::losses::<Databases>(self, &write.table).await?;
+            self.tables.get_mut(&write.table).expect("the table is described").losses = Some(losses);
+        }
+        trail.enter(write.rows.statement);
 
         let goes_by_order =
             !write.rows.table.has_names && !self.target.task.ignores(Precondition::TableSchema);
@@ -266,8 +290,9 @@ impl Session {
         let may_round = table.layout.has_generated();
         let mut renderer = Renderer::new(write.rows, table, write.expectation)?;
         loop {
-            let statements = renderer.next()?;
+            let statements = renderer.next(trail)?;
             if statements.is_empty() {
+                self.misread.extend(renderer.misread);
                 return Ok(());
             }
             for statement in Vec::from_iter(
@@ -275,6 +300,24 @@ impl Session {
             ) {
                 self.connection.queue(&statement).await?;
             }
+        }
+    }
+
+    /// In the parent of a foreign key, MariaDB turns only ASCII into lower case. The key would then refer to no table.
+    fn with_folded_parents(&self, text: &str, context: Option<&Context>) -> Outcome<String> {
+        let settings = &self.connection.settings;
+        let is_affected =
+            settings.flavor() == Flavor::MariaDb && settings.get("lower_case_table_names") == Some("1");
+        if !is_affected || text.is_ascii() || !text.to_ascii_uppercase().contains("REFERENCES") {
+            return Ok(text.to_owned());
+        }
+
+        let parsed = statement::Statement::parse(text, "", context.map(|it| it.dialect).unwrap_or_default());
+        match parsed.effect {
+            Effect::CreateTable { replaces: false, .. } | Effect::AlterTable { .. } => {
+                parsed.rewritten(|name| Ok(name.folded()))
+            }
+            _ => Ok(text.to_owned()),
         }
     }
 
@@ -423,13 +466,22 @@ impl servers::Session<Databases> for Session {
         self.connection
             .queue(&Statement { sql, modes, empty_enums, may_round, ..Statement::default() })
             .await?;
-        self.connection.flush().await
+        self.connection.flush().await?;
+
+        match rows.recomputed.as_ref().filter(|_| !ignores) {
+            Some(recomputed) => {
+                recomputed.check(&mut self.connection, table, &self.tables[table].layout).await
+            }
+            None => Ok(()),
+        }
     }
 
     async fn apply(&mut self, writes: &[Write<'_, RowsEvent>]) -> Outcome {
+        self.misread.clear();
         let mut merger = Merger::default();
+        let mut trail = Trail::default();
         for write in writes {
-            self.queue(write, &mut merger).await?;
+            self.queue(write, &mut merger, &mut trail).await?;
         }
 
         for statement in merger.take() {
@@ -445,6 +497,7 @@ impl servers::Session<Databases> for Session {
         self.connection.set_modes(Modes::default());
         self.connection.flush().await?;
 
+        let text = &self.with_folded_parents(text, context)?;
         let Some(context) = context else { return self.run_and_note(text).await };
         let leave = self.enter(context, text).await?;
         let result = self.run_and_note(text).await;
@@ -453,6 +506,11 @@ impl servers::Session<Databases> for Session {
 
     fn warnings(&mut self) -> Vec<Warning> {
         std::mem::take(&mut self.warnings)
+    }
+
+    fn caveats(&mut self) -> BTreeMap<String, String> {
+        let why = || format!("{}, and it has got such a value", misread::CAVEAT);
+        std::mem::take(&mut self.misread).into_iter().map(|column| (column, why())).collect()
     }
 
     async fn halt(&mut self, waits: bool) -> Outcome<Option<Halt>> {
@@ -464,6 +522,22 @@ impl servers::Session<Databases> for Session {
         let holder =
             self.query::<Option<u64>>(&format!("SELECT IS_USED_LOCK({})", self.lock_name(HALT))).await?;
         (holder != [None]).then(|| record::decode(&text)).transpose()
+    }
+
+    fn folds_names(&self) -> bool {
+        self.connection.settings.get("lower_case_table_names") != Some("0")
+    }
+
+    fn crossing(&self, context: &Context) -> Option<Crossing> {
+        match (context.flavor, self.connection.settings.flavor()) {
+            (Flavor::MariaDb, Flavor::MySql) => Some(Crossing::IntoMySql),
+            (Flavor::MySql, Flavor::MariaDb) => Some(Crossing::IntoMariaDb),
+            _ => None,
+        }
+    }
+
+    async fn has_row(&mut self, table: &TableName, condition: &str) -> Outcome<bool> {
+        Ok(!self.query::<u8>(&format!("SELECT 1 FROM {table} WHERE {condition} LIMIT 1")).await?.is_empty())
     }
 
     async fn definition(&mut self, name: &TableName) -> Outcome<Option<String>> {

@@ -6,6 +6,7 @@ use super::{
     json,
     layout::{self, Column, Kind},
     ranges::{self, Range},
+    recomputed::Recomputed,
     source::Source,
     sql, zoned,
 };
@@ -43,6 +44,8 @@ pub(super) struct Values {
     pub(super) sql: Vec<u8>,
     /// How often an `ENUM` has the value that stands for a wrong one, which a strict session refuses.
     pub(super) empty_enums: usize,
+    /// What the target must have computed once it has these rows.
+    pub(super) recomputed: Option<Recomputed>,
 }
 
 impl Values {
@@ -251,7 +254,11 @@ impl Reader {
 
         let columns = layout.stored();
         let key = layout.key();
-        let expressions = Vec::from_iter(columns.iter().map(|column| column.selected()));
+        let is_checked = source.settings.flavor() != self.flavor && !self.trusts_target;
+        let blank = Recomputed::of(&layout).filter(|_| is_checked);
+        let mut recomputed = blank.clone();
+        let mut expressions = Vec::from_iter(columns.iter().map(|column| column.selected()));
+        expressions.extend(blank.iter().flat_map(Recomputed::expressions));
         let query = ranges::select(&expressions, &table.name, &key, Range { after, up_to: None })?;
         let head =
             format!(" ({}) VALUES ", Vec::from_iter(columns.iter().map(|it| quote(&it.name))).join(","));
@@ -259,16 +266,23 @@ impl Reader {
         let mut result = source.connection.query_iter(query).await.map_err(failed)?;
         let mut next = result.next().await.map_err(failed)?;
         while next.is_some() {
-            let rows = Values { sql: head.clone().into_bytes(), empty_enums: 0 };
+            let rows = Values { sql: head.clone().into_bytes(), empty_enums: 0, recomputed: None };
             let mut chunk = Chunk { rows, count: 0, last: Key::new() };
 
             while let Some(row) = next.take_if(|_| chunk.count == 0 || !chunk.rows.is_full(self.chunk_bytes))
             {
                 push_row(&mut chunk, &columns, &row, self.flavor)?;
+                if let Some(recomputed) = &mut recomputed {
+                    recomputed.add(&row, &columns, &key);
+                }
                 next = result.next().await.map_err(failed)?;
                 if next.is_none() || chunk.rows.is_full(self.chunk_bytes) {
                     chunk.last = ranges::key_of(&row, &columns, &key);
                 }
+            }
+            // A table without a key is loaded in one transaction, and checked at its end.
+            if !key.is_empty() || next.is_none() {
+                chunk.rows.recomputed = std::mem::replace(&mut recomputed, blank.clone());
             }
             self.sender.send(Ok(Some(chunk))).await.map_err(|_| ended())?;
         }
@@ -281,7 +295,7 @@ fn redefined(table: &Table) -> Error {
 }
 
 fn push_row(chunk: &mut Chunk<Values>, columns: &[&Column], row: &Row, target: Flavor) -> Outcome {
-    let Values { sql, empty_enums } = &mut chunk.rows;
+    let Values { sql, empty_enums, .. } = &mut chunk.rows;
     sql.extend_from_slice(if chunk.count == 0 { b"(" } else { b",(" });
     chunk.count += 1;
 
@@ -291,7 +305,7 @@ fn push_row(chunk: &mut Chunk<Values>, columns: &[&Column], row: &Row, target: F
         }
         match (ranges::bytes_at(row, place), column.charset()) {
             (None, _) => sql.extend_from_slice(b"NULL"),
-            (Some(text), _) if column.kind == Kind::Json => json::push(sql, text),
+            (Some(text), _) if column.kind == Kind::Json && target == Flavor::MySql => json::push(sql, text),
             (Some(bytes), Some(charset)) => sql::push_string(sql, sql::charset_for(target, charset), bytes),
             (Some(digits), None) if sql::is_number(digits) => {
                 sql.extend_from_slice(digits);

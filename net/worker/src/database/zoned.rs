@@ -9,8 +9,8 @@ pub(super) const CHECK: &str = "SET @quorate_zone = (SELECT 1 UNION ALL SELECT 1
 /// `ER_SUBQUERY_NO_1_ROW`.
 pub(super) const CHECK_FAILED: u16 = 1242;
 
-pub(super) const CAUSE: &str = "a stored column was computed in another time zone than UTC, and would get another value; to accept \
-    that, add table_schema to ignore-checking-items";
+pub(super) const CAUSE: &str = "a stored column was computed in another time zone than UTC, or by a function that differs \
+    between MariaDB and MySQL, and would get another value; to accept that, add table_schema to ignore-checking-items";
 
 /// The places of those columns, each with its expression. `definition` is as a server prints it.
 pub(super) fn columns<'a>(definition: &'a str, layout: &Layout) -> Vec<(usize, &'a str)> {

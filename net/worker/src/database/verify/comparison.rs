@@ -10,7 +10,7 @@ use quorate_migration::{
     name::{TableName, quote},
 };
 use siphasher::sip128::{Hasher128 as _, SipHasher13};
-use std::hash::Hash as _;
+use std::{borrow::Cow, hash::Hash as _};
 
 /// A table on one of the servers.
 pub(super) struct Side {
@@ -99,18 +99,8 @@ impl<'a> Comparison<'a> {
         Self { sides, has_all_sources, columns, key, naming, expressions }
     }
 
-    fn value<'row>(&self, row: &'row Row, place: usize) -> Option<&'row [u8]> {
-        let Column { kind, declared, .. } = self.columns[place];
-        let bytes = ranges::bytes_at(row, place)?;
-
-        Some(match kind {
-            Kind::Number => without_filling(without_padding(bytes)),
-            Kind::Printed if declared.starts_with("date") || declared.starts_with("time") => {
-                let bytes = without_padding(bytes);
-                bytes.strip_suffix(b" 00:00:00").unwrap_or(bytes)
-            }
-            _ => bytes,
-        })
+    fn value<'row>(&self, row: &'row Row, place: usize) -> Option<Cow<'row, [u8]>> {
+        Some(self.columns[place].canonical(ranges::bytes_at(row, place)?))
     }
 
     pub(super) fn hash(&self, row: &Row) -> u128 {
@@ -124,7 +114,7 @@ impl<'a> Comparison<'a> {
     pub(super) fn name(&self, row: &Row) -> String {
         let part = |place: &usize| {
             let column = self.columns[*place];
-            let value = match self.value(row, *place).map(|bytes| (bytes, str::from_utf8(bytes))) {
+            let value = match self.value(row, *place).as_deref().map(|bytes| (bytes, str::from_utf8(bytes))) {
                 None => "NULL".to_owned(),
                 Some((_, Ok(number))) if column.charset().is_none() => number.to_owned(),
                 Some((_, Ok(text))) => format!("{:?}", excerpt(text)),
@@ -133,37 +123,5 @@ impl<'a> Comparison<'a> {
             format!("{}={value}", column.name)
         };
         excerpt(&Vec::from_iter(self.naming.iter().map(part)).join(", "))
-    }
-}
-
-/// A number or a time without the zeros that a wider type adds to its fraction.
-fn without_padding(mut bytes: &[u8]) -> &[u8] {
-    if bytes.contains(&b'.') {
-        while let [rest @ .., b'0'] = bytes {
-            bytes = rest;
-        }
-    }
-    bytes.strip_suffix(b".").unwrap_or(bytes)
-}
-
-/// A number without the zeros of `ZEROFILL`.
-fn without_filling(mut bytes: &[u8]) -> &[u8] {
-    while let [b'0', b'0'..=b'9', ..] = bytes {
-        bytes = &bytes[1..];
-    }
-    bytes
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_zeros_without_a_meaning_are_dropped() {
-        for (printed, value) in
-            [("100", "100"), ("100.00", "100"), ("0010.050", "10.05"), ("00.0", "0"), ("-0.10", "-0.1")]
-        {
-            assert_eq!(without_filling(without_padding(printed.as_bytes())), value.as_bytes());
-        }
     }
 }

@@ -104,6 +104,9 @@ class Attempt(Copy):
             if MISREAD in (status["error"] or ""):
                 self.cluster(f"task resume {self.name}")
                 return None
+            # Tasks that share a target may deadlock there. The worker must get past that by itself.
+            if "ERROR 1213" in (status["error"] or ""):
+                return None
             is_settled = status["error"] or (status["unit"] == "sync" and status["position"] == end)
             return [status["error"] or ""] if is_settled else None
 

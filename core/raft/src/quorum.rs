@@ -10,17 +10,26 @@ pub const fn majority(voters: usize) -> usize {
 }
 
 /// The highest value that a majority has reached. The same function decides commits (over log indexes) and reads
-/// (over positions): both are "a majority says at least so much". It runs with every answer, so it does not allocate.
+/// (over positions): both are "a majority says at least so much". It runs with every answer, so it does not allocate
+/// for up to [`VOTERS`] values.
 #[must_use]
-pub fn reached_by_majority(values: impl Iterator<Item = u64>) -> u64 {
+pub fn reached_by_majority(mut values: impl Iterator<Item = u64>) -> u64 {
     let mut all = [0; VOTERS];
     let mut count = 0;
-    for (place, value) in all.iter_mut().zip(values) {
+    for (place, value) in all.iter_mut().zip(&mut values) {
         *place = value;
         count += 1;
     }
 
-    let all = &mut all[..count];
+    let mut many;
+    let all = match (count == VOTERS).then(|| values.next()).flatten() {
+        None => &mut all[..count],
+        Some(next) => {
+            many = Vec::from_iter(all.into_iter().chain([next]).chain(values));
+            count = many.len();
+            &mut many[..]
+        }
+    };
     all.sort_unstable_by(|left, right| right.cmp(left));
     if count == 0 { 0 } else { all[majority(count) - 1] }
 }
@@ -91,6 +100,18 @@ mod tests {
         assert_eq!(decided(&[yes, no, no, silent, silent]), Decision::Pending);
         assert_eq!(Decision::Won.and(Decision::Pending), Decision::Pending);
         assert_eq!(Decision::Lost.and(Decision::Pending), Decision::Lost);
+    }
+
+    #[test]
+    fn every_voter_counts_however_many_there_are() {
+        for voters in 1..=3 * VOTERS {
+            for ahead in 0..=voters {
+                let values = (0..voters).map(|voter| u64::from(voter < ahead));
+                let expected = u64::from(2 * ahead > voters);
+                assert_eq!(reached_by_majority(values.clone()), expected, "{ahead} of {voters}");
+                assert_eq!(reached_by_majority(values.rev()), expected, "{ahead} of {voters}");
+            }
+        }
     }
 
     #[test]

@@ -45,7 +45,9 @@ pub(crate) fn plan(seed: u64) -> Plan {
         },
         Fault { at_ms: 15_000, for_ms: 2_000, kind: FaultKind::IsolateLeader { one_way: true, deaf: false } },
     ];
-    Plan { seed, faults, ..calm_plan(3, 3, 18_000, vec![operations]) }
+    let mut plan = Plan { seed, faults, ..calm_plan(3, 3, 18_000, vec![operations]) };
+    plan.masters.programs = vec![quorate_core::level::SHIPPED_LEVEL; 3];
+    plan
 }
 
 /// All ceilings, for the settings of a plan.

@@ -42,6 +42,7 @@ impl Errand {
             | ActionKind::Upgrade { .. }
             | ActionKind::SlowReads { .. }
             | ActionKind::HangReads
+            | ActionKind::LoseLeader { .. }
             | ActionKind::Decay { .. }
             | ActionKind::Spoil { .. } => {
                 unreachable!("it is no request")

@@ -168,7 +168,7 @@ pub struct Timing {
     pub election_min: Duration,
     /// The longest election timeout.
     pub election_max: Duration,
-    /// A leader steps down when its oldest write takes longer than this.
+    /// A leader steps down when its oldest write takes longer than this, and the other voters are much faster.
     pub disk_stall: Duration,
     /// How long a request may wait for a leader, or for its entry to be committed, before it is answered `Unavailable`.
     pub request_timeout: Duration,

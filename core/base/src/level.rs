@@ -57,6 +57,9 @@ pub const MEMBER_QUOTA_ALARMS_LEVEL: u32 = 8;
 /// From this level on, masters keep the values of the users' keys in files, and their snapshots are checkpoints that list those.
 pub const VALUE_FILES_LEVEL: u32 = 9;
 
+/// Programs of this level adapt their elections to slow disks and slow links.
+pub const ADAPTIVE_TIMEOUTS_LEVEL: u32 = 11;
+
 /// Programs of this level tell a follower the index at which it may answer a linearizable read itself.
 pub const FOLLOWER_READS_LEVEL: u32 = 9;
 

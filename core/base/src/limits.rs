@@ -261,6 +261,11 @@ pub const GUARD_REPORT_BYTES: usize = 4 * 1024;
 /// Inputs that wait for an agent's loop.
 pub const AGENT_INPUTS: usize = 4 * 1024;
 
+/// The most time that slow disks add to an election timeout, and to `disk_stall`.
+pub const DISK_ALLOWANCE: Duration = Duration::from_secs(4);
+/// A leader with a stalled disk steps down if the other voters store entries this many times faster. The factor
+/// is large because the latency of one slow disk varies widely.
+pub const FASTER_PEERS: u32 = 8;
 /// Election timeouts without a leader after which a voter with a negative priority stands for election all the same.
 pub const LAST_RESORT: u32 = 10;
 /// Longest election timeouts that both a leader and a voter of higher priority must have been up before the leader hands over.

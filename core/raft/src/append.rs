@@ -1,6 +1,6 @@
 //! A follower's side of the log (Raft, section 5.3).
 
-use super::{Raft, agreement::HashVerdict, message::Message};
+use super::{Effect, Raft, agreement::HashVerdict, message::Message};
 use crate::{
     entry::{Entry, LogPosition},
     mark::{self, CoverageMark},
@@ -21,6 +21,15 @@ impl Raft {
     ) {
         self.hear_leader(from);
         if self.points.fires(Failpoint::AppendPassedOver) {
+            return;
+        }
+
+        let positions = [previous].into_iter().chain(entries.iter().map(Entry::position));
+        let mut committed = positions.take_while(|at| at.index <= self.commit());
+        if let Some(at) = committed.find(|at| self.contradicts_commit(*at)) {
+            self.contradiction = Some((from, at.index));
+            self.withdraw_vote_right();
+            self.effects.push_back(Effect::Disagrees { index: at.index, with: None });
             return;
         }
 
@@ -68,6 +77,7 @@ impl Raft {
         }
 
         self.verified = self.verified.max(last);
+        self.trust_tail_if_verified();
         self.follow_commit(leader_commit);
         self.promise(from, Message::Appended { index: last });
     }

@@ -133,6 +133,7 @@ impl Raft {
 
     /// Counts the votes again: a majority may have voted before this node had applied everything that it knows to be committed.
     fn recount_votes(&mut self) {
+        self.is_applied_reported = true;
         let stands = matches!(self.role, Role::Candidate | Role::PreCandidate);
         if stands && self.applied >= self.hard_state.commit {
             self.count_votes();

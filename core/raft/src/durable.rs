@@ -20,6 +20,8 @@ struct Pending {
     last: Index,
     /// The durable term after this write.
     term: Term,
+    /// The durable vote after this write.
+    vote: Option<NodeId>,
     /// When the disk could begin with this write: when it was issued, or when the write before it finished.
     since: Time,
 }
@@ -49,6 +51,7 @@ pub(crate) struct Durability {
     /// Entries up to here are on the disk.
     durable: Index,
     durable_term: Term,
+    durable_vote: Option<NodeId>,
     /// A new start of the log, which waits for the next write.
     start: Option<LogPosition>,
     /// The voters' storage ids, which wait for the next write.
@@ -77,6 +80,7 @@ impl Durability {
             handed: last,
             durable: last,
             durable_term: hard_state.term,
+            durable_vote: hard_state.vote,
             start: None,
             voters: None,
             own_vote: OwnVote::None,
@@ -214,8 +218,8 @@ impl Raft {
             mark::hit_if(!state.pending.is_empty(), CoverageMark::WritesOverlap);
             state.issued = state.issued.next();
             state.handed = last;
-            let term = self.hard_state.term;
-            state.pending.push_back(Pending { io: state.issued, last, term, since: self.now });
+            let HardState { term, vote, .. } = hard_state;
+            state.pending.push_back(Pending { io: state.issued, last, term, vote, since: self.now });
             let changed = hard_state != state.hard_state;
             state.hard_state = hard_state;
             Write {
@@ -249,12 +253,16 @@ impl Raft {
     /// Notes that a write and all before it are on the disk, and releases what has waited for them.
     pub fn write_done(&mut self, io: WriteId) {
         let was_held_back = self.role == Role::Candidate && self.is_stalled();
+        let was_writing_ballot = self.is_writing_ballot();
+        self.measure_write();
+
         let state = &mut self.durability;
         while let Some(write) = state.pending.front()
             && write.io <= io
         {
             state.durable = state.durable.max(write.last);
             state.durable_term = write.term;
+            state.durable_vote = write.vote;
             state.pending.pop_front();
             if let Some(next) = state.pending.front_mut() {
                 next.since = next.since.max(self.now);
@@ -272,6 +280,9 @@ impl Raft {
             }
         }
 
+        if was_writing_ballot && self.is_ballot_durable() {
+            self.back_off();
+        }
         if let OwnVote::In(needed) = self.durability.own_vote
             && needed <= io
         {
@@ -294,11 +305,16 @@ impl Raft {
         self.durability.durable_term == self.hard_state.term
     }
 
-    /// Whether the disk has finished no write for longer than `disk_stall`, although one is in flight.
+    /// Whether the current term and vote are on the disk.
+    pub(crate) fn is_ballot_durable(&self) -> bool {
+        self.is_term_durable() && self.durability.durable_vote == self.hard_state.vote
+    }
+
+    /// Whether the oldest write has taken `disk_stall` longer than is usual for this disk.
     #[must_use]
     #[inline]
     pub fn is_stalled(&self) -> bool {
-        self.oldest_write() > self.timing.disk_stall
+        self.oldest_write() > self.timing.disk_stall + self.allowance()
     }
 
     /// How long the disk has worked on the oldest write. This counts from the end of the write before it: a long queue does not

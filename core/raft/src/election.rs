@@ -1,8 +1,8 @@
 //! Who leads (Raft, section 5.2; pre-vote and check-quorum: Raft dissertation, sections 9.6 and 6.2).
 
 use super::{
-    Effect, Leading, Raft, Role, agreement::Agreement, message::Message, progress::Progress,
-    quorum::Decision, read::Reads,
+    Effect, Leading, Raft, Role, agreement::Agreement, message::Message, pace::PeerLatency,
+    progress::Progress, quorum::Decision, read::Reads,
 };
 use crate::{
     entry::{Entry, LogPosition},
@@ -28,12 +28,22 @@ impl Raft {
         if self.role == Role::Candidate && !self.is_term_durable() && self.is_sole_voter() {
             return;
         }
+        if self.is_writing_ballot() {
+            return self.forget_leader();
+        }
+        if !self.is_applied_reported && self.applied < self.hard_state.commit {
+            let message = "this node cannot stand for election: its driver has never called `Raft::applied`";
+            self.trace(TraceEvent::NoVote { message: message.to_owned() });
+        }
         if !self.may_campaign() || !self.should_campaign() {
             return self.forget_leader();
         }
 
         mark::hit_if(self.role == Role::PreCandidate, CoverageMark::PreVoteRepeated);
         mark::hit_if(self.role == Role::Candidate, CoverageMark::ElectionUndecided);
+        if self.role == Role::Candidate && !self.pace.is_fixed {
+            self.overdue_votes = Some(core::mem::take(&mut self.votes));
+        }
         self.role = Role::PreCandidate;
         self.leader = None;
         self.leader_heard_at = None;
@@ -126,6 +136,7 @@ impl Raft {
 
     /// Answers a pre-vote. A node with a working leader stays silent, so that a node that was cut off cannot disturb the others.
     pub(crate) fn pre_vote_asked(&mut self, from: NodeId, next_term: Term, last: LogPosition) {
+        self.hear_log_end(from, last);
         let leads = self.role == Role::Leader;
         let led = self.is_led();
         mark::hit_if(led && !leads, CoverageMark::PreVoteRefusedHeard);
@@ -135,11 +146,15 @@ impl Raft {
         }
 
         let granted = self.has_vote && next_term > self.hard_state.term && last >= self.log.last();
+        let granted = granted && self.covers_lost_entries(last);
         let granted = granted && !self.points.fires(Failpoint::PreVoteRefused);
         mark::hit_if(last < self.log.last(), CoverageMark::PreVoteRefusedLog);
 
         let commit = self.committed();
         self.send(from, Message::PreVoteReply { next_term, granted, commit });
+        if granted {
+            self.yield_to(from, last);
+        }
     }
 
     pub(crate) fn pre_vote_answered(&mut self, from: NodeId, next_term: Term, granted: bool) {
@@ -154,9 +169,11 @@ impl Raft {
     /// Grants one vote per term, which is durable before it is sent. The candidate's log must hold all that may be committed
     /// (section 5.4.1).
     pub(crate) fn vote_asked(&mut self, from: NodeId, last: LogPosition) {
+        self.hear_log_end(from, last);
         let free = self.hard_state.vote.is_none_or(|vote| vote == from);
         // A candidate and a leader have voted for themselves.
         let granted = self.has_vote && free && last >= self.log.last();
+        let granted = granted && self.covers_lost_entries(last);
         // A repeated request gets the same vote again.
         let first = granted && self.hard_state.vote.is_none();
         if !granted || (first && self.points.fires(Failpoint::VoteRefused)) {
@@ -183,11 +200,31 @@ impl Raft {
             self.count_votes();
         } else {
             mark::hit(CoverageMark::VoteAnswerLate);
+            self.count_overdue_vote(from, granted);
+        }
+    }
+
+    /// A vote is valid for its whole term, so a voter's disk may be slower than any timeout of the candidate.
+    fn count_overdue_vote(&mut self, from: NodeId, granted: bool) {
+        let Some(mut votes) = self.overdue_votes.take() else { return };
+        debug_assert_eq!(self.hard_state.vote, Some(self.id), "the votes are of this term");
+        votes.insert(from, granted);
+
+        if self.membership.decide(&votes) == Decision::Won && self.may_campaign() {
+            self.votes = votes;
+            self.role = Role::Candidate;
+            self.count_votes();
+        } else {
+            self.overdue_votes = Some(votes);
         }
     }
 
     /// Decides the election as soon as the answers allow it, without waiting for nodes that are down.
     pub(crate) fn count_votes(&mut self) {
+        // With an uncertain tail, a node needs the same proof for its own vote as for any other.
+        let supports_itself = self.covers_lost_entries(self.log.last());
+        self.votes.entry(self.id).and_modify(|own| *own = supports_itself);
+
         let decision = self.membership.decide(&self.votes);
         // An answer may have named a higher commit index than this node has applied.
         if decision == Decision::Won && !self.may_campaign() {
@@ -203,6 +240,7 @@ impl Raft {
                 let soon = self.now + self.draw(Duration::from_millis(1), self.timing.heartbeat * 3);
                 self.election_at = self.election_at.min(soon);
                 self.role = Role::Follower;
+                self.back_off();
             }
             (Role::PreCandidate, Decision::Lost) => self.role = Role::Follower,
             _ => {}
@@ -210,6 +248,8 @@ impl Raft {
     }
 
     fn become_candidate(&mut self, handed: bool) {
+        self.drop_unsent_messages();
+        self.overdue_votes = None;
         self.hard_state.term = self.hard_state.term.next();
         self.hard_state.vote = Some(self.id);
         self.verified = Index(0);
@@ -227,12 +267,19 @@ impl Raft {
         }
     }
 
+    /// The term is about to change. Messages do not carry their term, so a vote or an acknowledgement that the
+    /// driver has not polled yet would be sent as one of the new term.
+    fn drop_unsent_messages(&mut self) {
+        self.effects.retain(|effect| !matches!(effect, Effect::Send(..)));
+    }
+
     fn become_leader(&mut self) {
         let term = self.hard_state.term;
         mark::hit(CoverageMark::ElectionWon);
         self.note_election();
         self.role = Role::Leader;
         self.leader = Some(self.id);
+        self.uncertain_tail = None;
 
         let next = self.log.last().index.next();
         let inherited = (self.hard_state.commit.0 + 1..next.0).filter_map(|at| self.log.entry(Index(at)));
@@ -254,6 +301,7 @@ impl Raft {
             sent_timeout_now: false,
             agreement: Agreement::default(),
             chunks: super::sending::Chunks::new(self.now),
+            peer_latency: PeerLatency::like(&self.pace),
             since: self.now,
         });
 
@@ -278,6 +326,7 @@ impl Raft {
         }
 
         if term > self.hard_state.term {
+            self.drop_unsent_messages();
             self.hard_state.term = term;
             self.hard_state.vote = None;
             self.verified = Index(0);
@@ -289,6 +338,7 @@ impl Raft {
         self.role = Role::Follower;
         self.leader = leader;
         self.votes.clear();
+        self.overdue_votes = None;
         if changed && leader.is_some() {
             self.trace(TraceEvent::Following { term, leader });
         }
@@ -302,6 +352,7 @@ impl Raft {
         }
 
         self.leader_heard_at = Some(self.now);
+        self.pace.yielded_in = None;
         self.leader_is_there();
         self.reset_election_timer();
     }

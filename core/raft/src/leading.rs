@@ -1,6 +1,9 @@
 //! What a node keeps while it leads, and no longer.
 
-use super::{agreement::Agreement, progress::Progress, read::Reads, sending::Chunks, transfer::Transfer};
+use super::{
+    agreement::Agreement, pace::PeerLatency, progress::Progress, read::Reads, sending::Chunks,
+    transfer::Transfer,
+};
 use crate::types::{Index, NodeId, Time};
 use std::collections::BTreeMap;
 
@@ -26,6 +29,7 @@ pub(crate) struct Leading {
     pub(crate) sent_timeout_now: bool,
     pub(crate) agreement: Agreement,
     pub(crate) chunks: Chunks,
+    pub(crate) peer_latency: PeerLatency,
     /// When this node was elected.
     pub(crate) since: Time,
 }

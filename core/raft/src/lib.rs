@@ -5,6 +5,17 @@
 //!
 //! A write may take long, and several may be in flight. Every promise that must survive a crash (a granted vote, an
 //! acknowledged append, a node's own vote and its own copy of an entry) waits for its write.
+//!
+//! # Driving a node
+//!
+//! Inputs, [`Raft::take_write`] and [`Raft::poll_effect`] are safe in any order. To make progress, call
+//! [`Raft::grant_vote_right`] once, and then repeat these steps:
+//!
+//! 1. Call [`Raft::begin_step`], and give the node any number of inputs.
+//! 2. Apply the entries up to [`Raft::commit`], and report that with [`Raft::applied`]. Any entry may change
+//!    the membership, so a node with unapplied entries does not stand for election. If a driver has never
+//!    reported, each election timeout yields a [`TraceEvent::NoVote`] that says so.
+//! 3. Call [`Raft::start_read_round`] and [`Raft::replicate`], and take all writes and all effects.
 
 pub mod agreement;
 pub mod append;
@@ -15,8 +26,10 @@ pub mod election;
 mod leading;
 mod lease;
 pub mod log;
+mod lost_entries;
 pub mod membership;
 pub mod message;
+mod pace;
 mod preference;
 pub mod progress;
 pub mod quorum;
@@ -68,7 +81,8 @@ pub enum Role {
 /// What Raft asks of the node around it, besides messages and writes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// Send this message, in this node's term.
+    /// Send this message, in the term that the node has when the effect is polled. A node that enters a new
+    /// term drops the messages that were not polled yet.
     Send(NodeId, Message),
     /// A read is confirmed: answer it from a state that has applied everything up to the index.
     ReadConfirmed {
@@ -142,6 +156,8 @@ pub struct Raft {
     known: bool,
     /// The membership includes all changes up to this entry.
     applied: Index,
+    /// Whether the driver has ever said what it has applied.
+    is_applied_reported: bool,
     timing: Timing,
     flow: FlowControl,
     snapshot_rate: u64,
@@ -162,6 +178,11 @@ pub struct Raft {
     verified: Index,
     /// Answers to the current pre-vote or vote.
     votes: BTreeMap<NodeId, bool>,
+    /// The votes of this term's election, after it has timed out. Late ones may still decide it.
+    overdue_votes: Option<BTreeMap<NodeId, bool>>,
+    pace: pace::Pace,
+    uncertain_tail: Option<lost_entries::UncertainTail>,
+    contradiction: Option<(NodeId, Index)>,
     leading: Option<Leading>,
     preference: preference::Preference,
     /// The newest snapshot on this node's disk.
@@ -218,6 +239,7 @@ impl Raft {
             membership_at: Index(0),
             known: true,
             applied: start.snapshot.map_or(Index(0), |at| at.index),
+            is_applied_reported: false,
             timing: start.timing,
             flow: start.flow,
             snapshot_rate: start.snapshot_rate,
@@ -234,6 +256,10 @@ impl Raft {
             no_vote_until: start.no_vote_until,
             verified: Index(0),
             votes: BTreeMap::new(),
+            overdue_votes: None,
+            pace: pace::Pace::default(),
+            uncertain_tail: None,
+            contradiction: None,
             leading: None,
             preference: preference::Preference::new(),
             snapshot: start.snapshot,
@@ -312,7 +338,10 @@ impl Raft {
     /// Handles a message of another node, even if this node's membership does not name it: either side may know a newer
     /// membership. `term` is the sender's.
     pub fn receive(&mut self, from: NodeId, term: Term, message: Message) {
-        if from == self.id {
+        if from == self.id || self.contradiction.is_some() {
+            return;
+        }
+        if matches!(message, Message::PreVote { .. }) && self.ignores_pre_votes() {
             return;
         }
 
@@ -463,6 +492,10 @@ impl Raft {
         self.durability.fingerprint(print);
         self.preference.fingerprint(print);
         self.points.fingerprint(print);
+        self.pace.fingerprint(self.now, print);
+        if self.overdue_votes.is_some() || self.uncertain_tail.is_some() {
+            print.add((&self.overdue_votes, &self.uncertain_tail));
+        }
 
         if let Some(leading) = &self.leading {
             print.add((leading.first_of_term, leading.changes_until, leading.confirms, &leading.reads));

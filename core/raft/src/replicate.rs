@@ -18,10 +18,13 @@ impl Raft {
     /// A heartbeat is due: checks whether this node still leads, notices lost appends, and tells the followers that it is
     /// alive.
     pub(crate) fn heartbeat_due(&mut self) {
+        self.measure_peers();
         // Nobody could take over from a sole voter, which can still answer reads and renew leases.
-        if self.is_stalled() && !self.is_sole_voter() {
+        if self.is_too_slow_to_lead() && !self.is_sole_voter() {
             mark::hit(CoverageMark::DeposedStall);
             self.become_follower(self.hard_state.term, None, StepDown::DiskStall);
+            self.measure_write();
+            self.back_off();
             return;
         }
         if !self.hears_quorum() {
@@ -36,6 +39,7 @@ impl Raft {
 
         let now = self.now;
         let heartbeat = self.timing.heartbeat;
+        let allowance = self.allowance();
         let Some(leading) = &mut self.leading else { return };
         leading.heartbeat_at = now + heartbeat;
         for progress in leading.progress.values_mut() {
@@ -47,7 +51,7 @@ impl Raft {
                     *waiting = None;
                 }
                 Mode::Replicate => {
-                    let late = now.since(progress.moved_at) > heartbeat * 3;
+                    let late = now.since(progress.moved_at) > heartbeat * 3 + allowance;
                     let lost = progress.is_waiting() && late;
                     mark::hit_if(lost, CoverageMark::AppendsLost);
                     if lost || self.points.fires(Failpoint::ProgressForgotten) {

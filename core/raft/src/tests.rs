@@ -4,6 +4,7 @@ mod change;
 mod lease;
 mod peers;
 mod reads;
+mod schedules;
 mod sending;
 mod snapshot;
 mod transfer;
@@ -400,22 +401,29 @@ fn a_leader_without_a_majority_steps_down_and_says_so() {
 
 #[test]
 fn a_leader_whose_disk_stalls_steps_down_and_does_not_campaign() {
-    let mut bench = Bench::new(3, 1, &[]);
-    bench.elect();
-    for _ in 0..12 {
-        bench.deadline();
-        bench.hear(
-            2,
-            2,
-            Message::HeartbeatReply { position: 0, verified: Index(0), state: None, lease: None },
-        );
+    // What each follower has stored, and after how many heartbeats the leader steps down.
+    for (stored, heartbeats) in [([1, 1], 9), ([1, 0], 89), ([0, 0], 89)] {
+        let mut bench = Bench::new(3, 1, &[]);
+        bench.elect();
+        for _ in 0..heartbeats {
+            assert_eq!(bench.raft.role(), Role::Leader, "{stored:?}");
+            for (peer, verified) in (2..).zip(stored.map(Index)) {
+                bench.hear(
+                    peer,
+                    2,
+                    Message::HeartbeatReply { position: 0, verified, state: None, lease: None },
+                );
+            }
+            bench.deadline();
+        }
+
+        assert_eq!(bench.raft.role(), Role::Follower, "{stored:?}");
+        for _ in 0..5 {
+            assert_eq!(bench.deadline(), []);
+        }
+        bench.sync();
+        assert!(!bench.deadline().is_empty(), "a disk that works again may lead again");
     }
-    assert_eq!(bench.raft.role(), Role::Follower);
-    for _ in 0..5 {
-        assert_eq!(bench.deadline(), []);
-    }
-    bench.sync();
-    assert!(!bench.deadline().is_empty(), "a disk that works again may lead again");
 }
 
 #[test]
@@ -452,7 +460,7 @@ fn a_sole_voter_is_elected_and_stays_leader_however_slow_its_disk_is() {
     assert_eq!((bench.raft.role(), bench.raft.term()), (Role::Leader, Term(2)));
 
     let index = bench.propose("slow");
-    for _ in 0..20 {
+    for _ in 0..100 {
         bench.deadline();
     }
     assert!(bench.raft.is_stalled() && bench.raft.commit() < index);

@@ -86,7 +86,7 @@ impl Raft {
         };
 
         mark::hit(CoverageMark::TransferBegins);
-        let until = self.now + self.timing.election_max;
+        let until = self.now + self.timing.election_max + self.allowance();
         if let Some(leading) = &mut self.leading {
             leading.transfer = Some(Transfer { to, until, told: false });
         }

@@ -23,6 +23,9 @@ pub enum FullInput {
     History(Box<v2::History>),
     /// What the driver has [stored](crate::Node::poll_provenance). It comes before all other inputs.
     Provenance(Box<v2::Provenance>),
+    /// The log may have lost acknowledged entries at its end. It comes before any message: see
+    /// [`Raft::distrust_tail`](crate::raft::Raft::distrust_tail).
+    UncertainTail,
 }
 
 impl From<Input> for FullInput {

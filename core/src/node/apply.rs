@@ -190,6 +190,10 @@ impl Node {
         self.divergence = Some(Divergence { index, decided: with.is_some() });
         let own = self.config.node;
         let said = match with {
+            None if let Some((leader, _)) = self.raft.contradiction() => format!(
+                "this entry was committed, and the log of leader {leader} has a different one, so the cluster has \
+                 lost acknowledged writes that this master still holds"
+            ),
             None => "states differ, and no majority agrees: the masters serve nothing".to_owned(),
             Some([]) => {
                 let leader =

@@ -171,7 +171,9 @@ impl Node {
         let election = self.config.timing.election_max;
         let Histories { provenance, is_unsaved, first_revision, service, .. } = &mut self.histories;
         if self.raft.leader().is_none() {
-            service.take_if(|it| now.since(it.led_at) > election * HISTORY_ELECTIONS);
+            // On slow disks an election also waits for four writes.
+            let patience = election * HISTORY_ELECTIONS + self.raft.allowance() * 2;
+            service.take_if(|it| now.since(it.led_at) > patience);
             return;
         }
 

@@ -54,7 +54,7 @@ use crate::{
     fingerprint::Fingerprint,
     identity::{DirectoryStatus, Identity, Verdict},
     lead::LeaderState,
-    level::V2_LEVEL,
+    level::{ADAPTIVE_TIMEOUTS_LEVEL, V2_LEVEL},
     raft::{Effect, Raft, RaftStart, Role, membership::Membership},
     state::State,
     trace::TraceEvent,
@@ -216,8 +216,14 @@ impl Node {
             no_vote_until,
         };
 
+        let mut raft = Raft::new(start, now.time);
+        raft.applied(snapshot.map_or(Index(0), |at| at.index));
+        if config.level < ADAPTIVE_TIMEOUTS_LEVEL {
+            raft.keep_fixed_timeouts();
+        }
+
         let mut node = Self {
-            raft: Raft::new(start, now.time),
+            raft,
             state: recovered.snapshot.map(|snapshot| snapshot.state).unwrap_or_default(),
             identity,
             histories,
@@ -351,6 +357,7 @@ impl Node {
     fn take_full(&mut self, input: FullInput) {
         match input {
             FullInput::Released(input) => self.take(input),
+            FullInput::UncertainTail => self.raft.distrust_tail(),
             FullInput::Peer(envelope) => self.added_peer(*envelope),
             FullInput::History(other) => self.meet(&other),
             FullInput::Provenance(stored) => self.provenance_loaded(*stored),

@@ -42,15 +42,20 @@ impl OpenReads {
 }
 
 impl Node {
+    /// How much longer a read has taken than a slow disk explains. Raft knows whether other disks are faster.
+    fn excess_wait(&self, since: Time) -> Duration {
+        self.now.time.since(since).saturating_sub(self.raft.allowance())
+    }
+
     fn read_hangs(&self) -> bool {
         let oldest = self.values.open.since.values().next();
-        oldest.is_some_and(|since| self.now.time.since(*since) > self.config.timing.election_max)
+        oldest.is_some_and(|since| self.excess_wait(*since) > self.config.timing.election_max)
     }
 
     fn log_hangs(&self) -> bool {
         let oldest =
             self.values.fetches.under_way.first().and_then(|token| self.values.open.since.get(token));
-        oldest.is_some_and(|since| self.now.time.since(*since) > self.config.timing.disk_stall)
+        oldest.is_some_and(|since| self.excess_wait(*since) > self.config.timing.disk_stall)
     }
 
     pub(super) fn hand_over_for_reads(&mut self) {

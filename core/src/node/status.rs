@@ -31,8 +31,20 @@ impl Node {
         let known = self.state.alarms().filter(|alarm| alarm.kind() != pb::AlarmKind::Space);
         let diverged = diverged.chain(known.map(|alarm| alarm.message.clone()));
 
-        let disk = space.chain(self.alarm_for_reads());
+        let disk = space.chain(self.alarm_for_reads()).chain(self.alarm_for_tail());
         self.alarm.iter().cloned().chain(diverged).chain(identity).chain(refusals).chain(disk).collect()
+    }
+
+    /// Explains why a node with an uncertain tail does not vote. With a leader, that ends by itself.
+    fn alarm_for_tail(&self) -> Option<String> {
+        let awaited = Vec::from_iter(self.raft.awaited_voters().map(|voter| voter.to_string()));
+        (self.raft.leader().is_none() && !awaited.is_empty()).then(|| {
+            format!(
+                "the end of its log was unreadable and may have held acknowledged writes, so it does not vote until \
+                 it hears from a leader or from nodes {}; start them, or see `quorate wal repair --help`",
+                awaited.join(", ")
+            )
+        })
     }
 
     /// What the node knows of itself.

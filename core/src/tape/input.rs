@@ -36,6 +36,7 @@ mod tag {
     pub(super) const ADDED_REQUEST: u8 = 21;
     pub(super) const HISTORY: u8 = 22;
     pub(super) const PROVENANCE: u8 = 23;
+    pub(super) const UNCERTAIN_TAIL: u8 = 24;
 }
 
 /// The size of what every step begins with: time, wall clock, and the input's number.
@@ -106,6 +107,10 @@ pub(super) fn push(into: &mut Vec<u8>, now: Now, input: &Input, chunks: u64) {
 pub(super) fn push_full(into: &mut Vec<u8>, now: Now, input: &FullInput, chunks: u64) {
     match input {
         FullInput::Released(input) => push(into, now, input, chunks),
+        FullInput::UncertainTail => {
+            push_time(into, now);
+            into.put_u8(tag::UNCERTAIN_TAIL);
+        }
         FullInput::Peer(envelope) => {
             push_time(into, now);
             into.put_u8(tag::ADDED_PEER);
@@ -159,6 +164,7 @@ pub(super) fn parse(bytes: &Bytes, chunks: &mut Vec<Bytes>) -> Result<(Now, Full
         | tag::SNAPSHOT_SAVED
         | tag::CHUNK_STORED
         | tag::CHUNK_REFUSED => parse_snapshot(*tag, rest, chunks)?.into(),
+        tag::UNCERTAIN_TAIL => whole(&rest).map(|()| FullInput::UncertainTail)?,
         tag::ADDED_PEER => FullInput::Peer(message(rest)?),
         tag::HISTORY => FullInput::History(message(rest)?),
         tag::PROVENANCE => FullInput::Provenance(message(rest)?),

@@ -61,6 +61,7 @@ added_rules! {
     PromisesRebuilt = "G6 a rebuilt log keeps the votes and acknowledgements of the damaged one" within DamageFound,
     ValuesPurged = "G6 no value file keeps a compacted value after a defragmentation" within DamageFound,
     ReuseRefused = "G5 a different change with a used request id is refused" within AppliedOnce,
+    SlowButSteady = "L13 slow disks and links cost no leader and no lease" within Liveness,
 }
 
 /// Any rule.

@@ -59,6 +59,8 @@ pub(crate) enum ActionKind {
     SlowReads { master: u8, most_ms: u16 },
     /// On the core level, no read of the leader's value files returns before the action ends.
     HangReads,
+    /// On the core level, the leader is killed or loses power. It starts again when the action ends.
+    LoseLeader { power: bool },
     /// On the stack level, a master is down, and one of its files is damaged or lost.
     Decay { master: u8, luck: u32 },
     /// On the stack level, a client compacts the keys, and defragments a master.
@@ -228,6 +230,7 @@ impl ActionKind {
             Self::Metastore { .. } => "metastore",
             Self::SlowReads { .. } => "slow_reads",
             Self::HangReads => "hang_reads",
+            Self::LoseLeader { .. } => "lose_leader",
             Self::Decay { .. } => "decay",
             Self::Defragment { .. } => "defragment",
             #[cfg(test)]

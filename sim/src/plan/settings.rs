@@ -31,6 +31,8 @@ pub(crate) struct Settings {
     pub(crate) clients_roam: bool,
     /// On the core level, after how many of a hundred changes a child process of the client reuses the request id.
     pub(crate) fork_percent: u8,
+    /// On the core level, whether a disk does one sync at a time, which all waiting writes share. Otherwise syncs overlap.
+    pub(crate) serial_syncs: bool,
 }
 
 impl Settings {
@@ -49,6 +51,7 @@ impl Settings {
         client_rest_us: Self::LONGEST_REST_US,
         clients_roam: false,
         fork_percent: 0,
+        serial_syncs: false,
     };
 
     /// These settings, with the values of those that a saved plan names. It need not name all, because it may be older than some.

@@ -24,6 +24,7 @@ pub(super) const fn client_of(kind: &ActionKind) -> Option<u8> {
         ActionKind::Metastore { .. }
         | ActionKind::SlowReads { .. }
         | ActionKind::HangReads
+        | ActionKind::LoseLeader { .. }
         | ActionKind::Decay { .. } => None,
         #[cfg(test)]
         ActionKind::Idle { .. } => None,
@@ -76,6 +77,7 @@ impl Simulation {
             | ActionKind::Tls { .. }
             | ActionKind::SlowReads { .. }
             | ActionKind::HangReads
+            | ActionKind::LoseLeader { .. }
             | ActionKind::Defragment { .. }
             | ActionKind::BreakStreams { .. } => client_of(&action.kind).is_some(),
             #[cfg(test)]
@@ -101,6 +103,7 @@ impl Simulation {
             | ActionKind::BreakStreams { .. }
             | ActionKind::SlowReads { .. }
             | ActionKind::HangReads
+            | ActionKind::LoseLeader { .. }
             | ActionKind::Decay { .. }
             | ActionKind::Metastore { .. } => {}
             #[cfg(test)]

@@ -73,6 +73,7 @@ impl World {
                 self.has_value_files
             }
             ActionKind::HangReads => self.hang_reads(until),
+            ActionKind::LoseLeader { power } => self.lose_leader(power, until),
             // This level has no connections and no files.
             ActionKind::Decay { .. }
             | ActionKind::Tls { .. }
@@ -107,6 +108,7 @@ impl World {
             | ActionKind::BreakStreams { .. }
             | ActionKind::SlowReads { .. }
             | ActionKind::HangReads
+            | ActionKind::LoseLeader { .. }
             | ActionKind::Decay { .. }
             | ActionKind::Metastore { .. } => {}
             #[cfg(test)]

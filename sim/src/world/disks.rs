@@ -37,7 +37,15 @@ impl World {
         let slow = master.slow.iter().map(|(_, time)| *time).max();
         self.marks.hit_if(slow.is_some_and(|time| time > plan.sync_max_us), SimMark::SlowWrite);
         let sync = slow.unwrap_or_else(|| within(luck, plan.sync_min_us, plan.sync_max_us)) * MICROSECOND;
-        let done = (self.time + sync).max(disk.busy_until + 10 * MICROSECOND);
+        let synced = if !self.settings.serial_syncs {
+            self.time + sync
+        } else if self.time < self.sync_begins[at].min(disk.busy_until) {
+            disk.busy_until
+        } else {
+            self.sync_begins[at] = self.time.max(disk.busy_until);
+            self.sync_begins[at] + sync
+        };
+        let done = synced.max(disk.busy_until + 10 * MICROSECOND);
         disk.busy_until = done;
         if let Some(oracles) = &mut self.oracles {
             oracles.consensus.write(&mut self.ledger, master, &write);

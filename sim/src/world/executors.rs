@@ -260,6 +260,9 @@ impl World {
             AgentOutput::Extend { deadline } => self.extend(at, deadline),
             AgentOutput::Trace(event) => {
                 self.line(Endpoint::Executor(place), "trace", || format!("{event:?}"));
+                if matches!(event, quorate_core::agent::AgentTrace::Fenced { .. }) {
+                    self.check_lease_kept(place);
+                }
             }
             AgentOutput::Stop => {
                 self.stop_agent(place);

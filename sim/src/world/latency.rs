@@ -6,7 +6,7 @@ use quorate_core::{raft::Role, types::Term};
 
 impl World {
     /// The leader that serves: its first entry is committed, and it can communicate with a majority.
-    fn serving(&self) -> Option<(usize, Term)> {
+    pub(super) fn serving(&self) -> Option<(usize, Term)> {
         (0..self.masters.len()).find_map(|at| Some((at, self.serves(at)?)))
     }
 

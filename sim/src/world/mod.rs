@@ -24,6 +24,7 @@ mod removed;
 mod requests;
 mod services;
 mod settle;
+mod slow_hardware;
 mod states;
 pub(crate) mod steps;
 mod stray;
@@ -87,6 +88,9 @@ pub struct World {
     rows: SharedRows,
     store: Store,
     availability: Availability,
+    slow_hardware: Option<slow_hardware::SlowHardware>,
+    /// When the newest sync of each master begins, if syncs are serial.
+    sync_begins: Vec<u64>,
     /// The attempts whose jobs have chosen to run on without a lease, and so to run twice at worst.
     unleased: BTreeSet<AttemptId>,
     oracles: Option<Box<Oracles>>,
@@ -196,6 +200,8 @@ impl World {
             rows,
             store: Store::new(plan.seed),
             availability: Availability::default(),
+            slow_hardware: slow_hardware::SlowHardware::of(&plan, &actions).filter(|_| oracles),
+            sync_begins: vec![0; plan.masters.clocks.len()],
             unleased: BTreeSet::new(),
             oracles: oracles.then(|| Box::new(Oracles::of(&plan))),
             ledger: Ledger::default(),

@@ -308,6 +308,7 @@ impl World {
             }
         }
         self.watch_new_leader(at);
+        self.check_leader_kept();
         self.arm_master_for(at, deadline);
     }
 }

@@ -55,6 +55,7 @@ pub(crate) const RUSTFMT: Need =
 pub(crate) const SYSTEMD: Need =
     package("command -v systemd-analyze && command -v systemd-sysusers", "systemd");
 pub(crate) const FAKETIME: Need = package("command -v faketime", "faketime");
+pub(crate) const STRACE: Need = package("command -v strace", "strace");
 pub(crate) const XZ: Need = package("command -v xz", "xz-utils");
 
 impl Need {

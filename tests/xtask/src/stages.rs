@@ -6,7 +6,7 @@ use crate::{
     checks, coverage,
     needs::{
         self, APT, CHROMEDRIVER, CHROMIUM, CLIPPY, DPKG, ENGINES, EXT4, FAKETIME, IP, Need, OPENSSL, QEMU,
-        RUSTFMT, SYSTEMD, XZ,
+        RUSTFMT, STRACE, SYSTEMD, XZ,
     },
     replay, share,
     step::{
@@ -115,7 +115,7 @@ pub(crate) static STAGES: [Stage; 45] = [
     Stage { tier: LONG, about: "Kubernetes' API server on Quorate, and Quorate as a StatefulSet",
         step: Step { name: "kubernetes", load: Waits, needs: &[Need::Root, IP, OPENSSL], after: &[&SHIPPED, &PYTHON, &KUBERNETES], action: Pytest("etcd") } },
     Stage { tier: LONG, about: "the runbooks, on the cluster of install.md",
-        step: Step { name: "runbooks", load: Waits, needs: &[Need::Namespaces, IP, OPENSSL, FAKETIME], after: &[&SHIPPED, &NEXT, &PYTHON], action: Pytest("runbooks") } },
+        step: Step { name: "runbooks", load: Waits, needs: &[Need::Namespaces, IP, OPENSSL, FAKETIME, STRACE], after: &[&SHIPPED, &NEXT, &PYTHON], action: Pytest("runbooks") } },
     Stage { tier: LONG, about: "etcd's Go client keeps 100,000 leases through a stall and a change of leader",
         step: Step { name: "leases", load: Crowds, needs: ALONE, after: &[&RELEASE, &PYTHON, &GO], action: Pytest("etcd") } },
     Stage { tier: LONG, about: "migrations between real servers of MariaDB and MySQL",
@@ -146,7 +146,7 @@ pub(crate) static STAGES: [Stage; 45] = [
     Stage { tier: None, about: "measures this machine, which should be idle, and writes the figures of docs/performance.md",
         step: Step { name: "performance", load: Crowds, needs: ALONE, after: &[&RELEASE, &SIMULATOR, &PYTHON, &ETCD], action: Filtered(suites::performance) } },
     Stage { tier: None, about: "measures Quorate in turns with etcd and Nomad, and a store that is larger than memory",
-        step: Step { name: "compare", load: Crowds, needs: ALONE, after: &[&RELEASE, &PYTHON, &ETCD, &NOMAD], action: Filtered(suites::compare) } },
+        step: Step { name: "compare", load: Crowds, needs: &[Need::Namespaces, IP, STRACE], after: &[&RELEASE, &PYTHON, &ETCD, &NOMAD], action: Filtered(suites::compare) } },
     Stage { tier: None, about: "measures a migration in turns with MariaDB's dump and replica",
         step: Step { name: "migration", load: Crowds, needs: ALONE, after: &[&RELEASE, &PYTHON, &MARIADB], action: Filtered(suites::migration) } },
     Stage { tier: None, about: "prints which share of the core's lines seeds run, and which the fuzz corpus",

@@ -239,6 +239,7 @@ fn a_node_that_was_elected_repeatedly_waits_longer_to_campaign() {
             term,
             Message::Heartbeat { commit: Index(0), position: 0, checkpoint: None, judged: None, lease: None },
         );
+        bench.sync();
         assert_eq!(bench.raft.role(), Role::Follower);
     }
     assert!(bench.raft.next_deadline().since(bench.now) > most, "others are first");

@@ -184,7 +184,8 @@ impl Link {
             Ok(Exchange { answers, sending, renewal })
         };
 
-        timeout(self.credentials.patience(PEER_CONNECT), opening)
+        // `PEER_CONNECT` bounds the connection. The stream needs further round trips, which may be long.
+        timeout(self.credentials.patience(PEER_SILENCE), opening)
             .await
             .unwrap_or_else(|| Err(Status::unavailable("connecting took too long")))
     }

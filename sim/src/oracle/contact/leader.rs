@@ -7,6 +7,8 @@ use super::{
 };
 use crate::{master::Master, situation::Situation};
 use quorate_core::{
+    level::ADAPTIVE_TIMEOUTS_LEVEL,
+    limits::DISK_ALLOWANCE,
     raft::{membership::Membership, progress::Mode},
     types::{Index, NodeId, Time},
 };
@@ -40,6 +42,8 @@ impl NodeView {
         };
         if self.leads.is_none_or(|(led, _)| led != term) {
             self.followers = Followers::default();
+            self.unstored = None;
+            self.has_slow_peers = self.slowest_write > step.timing.heartbeat / 2;
         }
         self.leads = Some((term, since));
         // A member that was removed and added again starts over. The leader sends it something at the end of the batch that adds it.
@@ -51,6 +55,7 @@ impl NodeView {
             self.skips_snapshot(ledger, step, peer, counted);
         }
         self.is_heard(ledger, step, since.max(self.awake_since));
+        self.times_peers(step);
         self.writes_in_time(ledger, step);
     }
 
@@ -67,7 +72,7 @@ impl NodeView {
         // A follower that does not answer is sent nothing.
         let answers = follower.beats_since.unwrap_or(now);
         let waits = now.since(fed.0.max(self.awake_since).max(answers));
-        let patience = timing.heartbeat * REPEAT_HEARTBEATS + late;
+        let patience = timing.heartbeat * REPEAT_HEARTBEATS + step.allowance + late;
         ledger.hold(Rule::AppendRepeated, fed.1 || waits <= patience, || {
             format!(
                 "leader {} has sent nothing to {peer} for {waits:?}; it holds {counted}, the log ends at {}",
@@ -105,7 +110,7 @@ impl NodeView {
 
     /// Checks that the leader steps down without a majority. `from`: silence before this time does not count.
     fn is_heard(&mut self, ledger: &mut Ledger, step: Stepped<'_>, from: Time) {
-        let Stepped { master, raft, now, timing, late } = step;
+        let Stepped { master, raft, now, timing, late, .. } = step;
         let term = raft.term();
         let heard = |node: NodeId| match self.heard.get(&(term, node)) {
             _ if node == master.id => now.0,
@@ -129,7 +134,18 @@ impl NodeView {
         });
     }
 
-    /// Checks that a leader whose disk hangs steps down, if there is another voter to take over.
+    fn times_peers(&mut self, Stepped { raft, now, timing, .. }: Stepped<'_>) {
+        self.has_slow_peers |=
+            self.unstored.is_some_and(|(_, since)| now.since(since) >= timing.heartbeat / 2);
+
+        let stored = Index(reached(raft.membership(), |node| raft.matched(node).map_or(0, |index| index.0)));
+        if self.unstored.is_none_or(|(index, _)| index <= stored) {
+            self.unstored = (stored < raft.last_index()).then_some((raft.last_index(), now));
+        }
+    }
+
+    /// Checks that a leader whose disk hangs steps down, if there is another voter to take over. It may wait
+    /// longer if the others are slow too.
     fn writes_in_time(&self, ledger: &mut Ledger, step: Stepped<'_>) {
         let Stepped { master, raft, now, timing, late, .. } = step;
 
@@ -142,12 +158,13 @@ impl NodeView {
         let hangs = self.writes.front().map_or(Time(0), |(_, at)| *at);
         let hung =
             if self.writes.is_empty() { timing.heartbeat } else { now.since(hangs.max(self.awake_since)) };
-        ledger.hold(Rule::StallGivesUp, hung <= timing.disk_stall + late, || {
+        let may_wait = self.has_slow_peers && master.program >= ADAPTIVE_TIMEOUTS_LEVEL;
+        let most = timing.disk_stall + if may_wait { DISK_ALLOWANCE } else { Duration::ZERO };
+        ledger.hold(Rule::StallGivesUp, hung <= most + late, || {
             format!(
-                "node {} leads in term {}; a write has taken {hung:?}, and {:?} is the most",
+                "node {} leads in term {}; a write has taken {hung:?}, and {most:?} is the most",
                 master.id,
-                raft.term(),
-                timing.disk_stall
+                raft.term()
             )
         });
     }

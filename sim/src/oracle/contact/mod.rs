@@ -14,6 +14,8 @@ use followers::Followers;
 use quorate_core::{
     Input, Node,
     contract::{Flow as Limits, LogPosition, Timing},
+    level::ADAPTIVE_TIMEOUTS_LEVEL,
+    limits::DISK_ALLOWANCE,
     point::Failpoint,
     raft::{Raft, Role, membership::Membership},
     types::{Index, NodeId, RequestKey, StorageId, Term, Time, WriteId},
@@ -41,6 +43,8 @@ struct Stepped<'a> {
     timing: &'a Timing,
     /// How late it may be with time-dependent actions.
     late: Duration,
+    /// The most that it may add to a timeout, because its disk has been slow.
+    allowance: Duration,
 }
 
 /// What one run of a node has received.
@@ -81,6 +85,12 @@ struct NodeView {
     chunks: BTreeMap<NodeId, Chunk>,
     /// Unfinished writes.
     writes: VecDeque<(WriteId, Time)>,
+    /// The longest time that a write has taken.
+    slowest_write: Duration,
+    /// An entry that no quorum of its followers has stored yet, and since when, if it leads.
+    unstored: Option<(Index, Time)>,
+    /// Whether its followers have been slow to store an entry of this leadership.
+    has_slow_peers: bool,
     /// The time of each request, from the oldest unanswered one on.
     asked: BTreeMap<RequestKey, Time>,
     /// The entries that it sends.
@@ -158,6 +168,9 @@ impl Contact {
         let owed = Some(raft.commit()).filter(|commit| *commit > node.state().index());
         view.before = (Some(raft.role()), raft.term(), owed);
         view.had_vote = raft.has_vote();
+        if let Some((_, since)) = view.writes.front() {
+            view.slowest_write = view.slowest_write.max(now.since(*since));
+        }
         view.waits.takes(raft, now, input);
         view.flow.takes(master.batch.is_some());
         match input {
@@ -276,7 +289,10 @@ impl Contact {
             {
                 ledger.reach(Situation::RemovedAsksLearner);
             }
-            Body::PreVoteReply(reply) if reply.granted => view.grants_pre_vote(ledger, said, raft),
+            Body::PreVoteReply(reply) if reply.granted => {
+                view.grants_pre_vote(ledger, said, raft);
+                view.waits.grants_pre_vote(said, raft.term());
+            }
             Body::VoteReply(reply) if !reply.granted => view.refuses_vote(ledger, said, raft),
             _ => {}
         }
@@ -313,7 +329,9 @@ impl Contact {
         }
         view.stepped = now;
         let Some(raft) = master.node.as_ref().map(|node| node.raft()) else { return };
-        let step = Stepped { master, raft, now, timing, late: timing.heartbeat * LATE_HEARTBEATS };
+        let adapts = master.program >= ADAPTIVE_TIMEOUTS_LEVEL && view.slowest_write > timing.heartbeat;
+        let allowance = if adapts { DISK_ALLOWANCE.min(view.slowest_write * 2) } else { Duration::ZERO };
+        let step = Stepped { master, raft, now, timing, late: timing.heartbeat * LATE_HEARTBEATS, allowance };
         view.knows_its_leader(ledger, step);
         view.waits_rightly(ledger, step, due);
         view.hands_over(ledger, step);
@@ -328,7 +346,8 @@ impl Contact {
 }
 
 impl NodeView {
-    fn hands_over(&mut self, ledger: &mut Ledger, Stepped { master, raft, now, timing, late }: Stepped<'_>) {
+    fn hands_over(&mut self, ledger: &mut Ledger, step: Stepped<'_>) {
+        let Stepped { master, raft, now, timing, late, allowance } = step;
         let Some(to) = raft.transferring() else {
             self.hands = None;
             return;
@@ -339,7 +358,7 @@ impl NodeView {
         };
         self.hands = Some((to, since));
         let takes = now.since(since.max(self.awake_since));
-        ledger.hold(Rule::HandsOverSoon, takes <= timing.election_max + late, || {
+        ledger.hold(Rule::HandsOverSoon, takes <= timing.election_max + allowance + late, || {
             format!("leader {} has been handing over to {to} for {takes:?}", master.id)
         });
     }

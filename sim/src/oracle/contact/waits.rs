@@ -5,6 +5,7 @@ use crate::situation::Situation;
 use core::time::Duration;
 use quorate_core::{
     Input, Node,
+    level::ADAPTIVE_TIMEOUTS_LEVEL,
     limits::{FLAPPING_REIGNS, FLAPPING_WITHIN, HAND_OVER_BACKOFF, PREFERRED_AFTER},
     raft::{Raft, Role},
     types::{NodeId, Term, Time},
@@ -30,6 +31,10 @@ pub(super) struct Waits {
     reset: Option<(Time, Term)>,
     /// When it last led, heard a leader, stood, was asked for its vote, or could not stand.
     idle_since: Option<Time>,
+    /// The term in which it has let another candidate go first, since it last heard a leader.
+    yielded_in: Option<Term>,
+    /// Whether its term or vote was not durable after its last step.
+    writes_ballot: bool,
     /// Whether its last step has left committed entries unapplied.
     is_behind: bool,
     /// A leader speaks in this step, of whatever term.
@@ -80,6 +85,22 @@ impl Waits {
                 self.reigns.front().map(|at| now.since(*at))
             )
         });
+    }
+
+    /// A node may start its wait again for the first candidate that it supports.
+    pub(super) fn grants_pre_vote(&mut self, Said { master, now, .. }: Said<'_>, term: Term) {
+        if master.program >= ADAPTIVE_TIMEOUTS_LEVEL && self.yielded_in.replace(term) != Some(term) {
+            self.reset = None;
+            self.idle_since = Some(now);
+        }
+    }
+
+    /// Whether the node has waited for the write of a term or a vote since its last step.
+    fn waits_for_ballot(&mut self, Stepped { master, raft, .. }: Stepped<'_>) -> bool {
+        let durable = master.disk.image.hard_state;
+        let writes = (durable.term, durable.vote) != (raft.term(), raft.hard_state().vote);
+        let wrote = std::mem::replace(&mut self.writes_ballot, writes);
+        master.program >= ADAPTIVE_TIMEOUTS_LEVEL && (writes || wrote)
     }
 
     /// The node requests votes. If it does not get them, it may try again soon.
@@ -140,7 +161,7 @@ impl Waits {
     /// Who hears nobody stands: after two election timeouts, because it may have been elected too often, and after as many again, if it
     /// may have promised its leader to vote for nobody when the first were over.
     fn stands_soon(&mut self, ledger: &mut Ledger, step: Stepped<'_>, node: &Node, heard: bool) {
-        let Stepped { master, raft, now, timing, late } = step;
+        let Stepped { master, raft, now, timing, late, allowance } = step;
         let slept = self.due.is_some_and(|due| now.since(due) > timing.heartbeat);
 
         // It must not stand before it has applied what is committed, and no step need come while it waits for a value.
@@ -159,7 +180,7 @@ impl Waits {
         let came_up = self.begun.is_some_and(|begun| now.since(begun) < timing.election_max * 4);
         let promises = timing.read_lease_drift_ppm.is_some() || came_up;
         let waited = now.since(*self.idle_since.get_or_insert(now));
-        let most = timing.election_max * if promises { 4 } else { 2 } + late;
+        let most = timing.election_max * if promises { 4 } else { 2 } + allowance + late;
         if raft.role() != Role::Follower {
             self.idle_since = Some(now);
         }
@@ -217,7 +238,11 @@ impl NodeView {
             waits.quiet_since = Some(now);
         }
         // A node that was just asked for its vote may have granted it, and then starts a new wait.
-        let heard = self.speaks.is_some() || self.vote_asked.is_some();
+        let heard = waits.waits_for_ballot(step) || self.speaks.is_some() || self.vote_asked.is_some();
+        // A pre-candidate does not yield to every rival that it supports.
+        if waits.spoken_to || raft.role() == Role::PreCandidate {
+            waits.yielded_in = None;
+        }
         waits.heeds_reset(ledger, step, node, heard);
         waits.stands_soon(ledger, step, node, heard);
         let to = raft.transferring();

@@ -37,7 +37,7 @@ use crate::{draw::again, endpoint::PLACES};
 use quorate_core::{level::VALUE_FILES_LEVEL, random::Rng};
 
 /// Increased with every change of the plans that seeds generate.
-pub const GENERATOR: u32 = 39;
+pub const GENERATOR: u32 = 40;
 
 /// The limits of generated plans.
 #[derive(Clone, Copy, Debug)]
@@ -140,9 +140,16 @@ impl FullPlan {
         let focus = if services {
             focus::on_stack(seed, limits)
         } else {
-            [focus::of, focus::of_store, focus::of_site, focus::of_reads, focus::of_meetings]
-                .iter()
-                .find_map(|of| of(seed))
+            [
+                focus::of,
+                focus::of_store,
+                focus::of_site,
+                focus::of_reads,
+                focus::of_meetings,
+                focus::of_hardware,
+            ]
+            .iter()
+            .find_map(|of| of(seed))
         };
         if let Some(focus) = focus
             && limits.faults
@@ -297,6 +304,7 @@ impl Settings {
             client_rest_us: if is_eager { rest_us } else { Self::LONGEST_REST_US },
             clients_roam: is_eager && percent(eagerness, 80),
             fork_percent: *pick(&mut Rng::new(plan.seed, PART_FORKS), fork_percents),
+            serial_syncs: false,
         }
     }
 }

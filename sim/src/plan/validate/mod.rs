@@ -103,6 +103,7 @@ impl Settings {
             client_rest_us,
             clients_roam: _,
             fork_percent,
+            serial_syncs: _,
         } = self;
 
         range("settings.piece_items", piece_items as u64, 0, PIECE_MOST)?;
@@ -137,6 +138,7 @@ impl ActionKind {
             | Self::Spoil { .. }
             | Self::SlowReads { .. }
             | Self::HangReads
+            | Self::LoseLeader { .. }
             | Self::Decay { .. }
             | Self::Store { .. } => Ok(()),
             #[cfg(test)]

@@ -7,6 +7,7 @@ mod absence;
 mod consensus;
 mod contention;
 mod disks;
+mod hardware;
 mod jobs;
 mod levels;
 mod marathons;
@@ -134,6 +135,13 @@ pub(super) fn of_meetings(seed: u64) -> Option<&'static Focus> {
         256 => Some(&EARLY_SNAPSHOT),
         _ => None,
     }
+}
+
+/// Three seeds of a hundred have slow disks or distant masters.
+pub(super) fn of_hardware(seed: u64) -> Option<&'static Focus> {
+    const SLOW: Focus = focus(THREE_OR_FIVE, &[hardware::slow]);
+
+    matches!(seed % 100, 26 | 56 | 62).then_some(&SLOW)
 }
 
 /// The subject of a seed on the stack level: twelve seeds of a hundred have one.

@@ -27,6 +27,8 @@ pub(super) struct Stage {
     pub(super) has_new_executors: bool,
     /// Whether the masters keep their values in files, whatever the seed says.
     pub(super) has_value_files: bool,
+    /// Whether each disk does one sync at a time.
+    pub(super) serial_syncs: bool,
     /// How many earlier seeds have had this subject.
     turn: u64,
 }
@@ -71,6 +73,7 @@ impl Stage {
             piece_items: None,
             has_new_executors: false,
             has_value_files: false,
+            serial_syncs: false,
             turn,
         };
         stage.executors(2, 4_000);
@@ -221,7 +224,8 @@ impl Stage {
     }
 
     pub(super) fn finish(self) -> FullPlan {
-        let Self { mut plan, actions, piece_items, has_new_executors, has_value_files, .. } = self;
+        let Self { mut plan, actions, piece_items, has_new_executors, has_value_files, serial_syncs, .. } =
+            self;
 
         for client in &mut plan.clients {
             for planned in &mut client.operations {
@@ -242,6 +246,7 @@ impl Stage {
             new_executors,
             value_files: has_value_files || drawn.value_files,
             piece_items: piece_items.unwrap_or(drawn.piece_items),
+            serial_syncs,
             ..drawn
         };
         FullPlan { settings: Some(settings), ..plan }

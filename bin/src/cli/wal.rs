@@ -3,8 +3,10 @@
 use crate::{
     cluster::storage::{
         Disk, FileDisk, OpenError, Report,
+        disk::read_all,
         inspect::{self, Line, Loss, LossError},
         recovery::Torn,
+        scan::decode_segment,
         survivor::SurvivorError,
     },
     failure::Failure,
@@ -28,6 +30,8 @@ Examples:
     quorate wal repair --data-dir ./master-1
   The newest file of the log is gone, and this master is the whole cluster: go on without what was in it
     quorate wal repair --data-dir ./master-1 --accept-loss
+  After a power loss, this master waits for a voter that is permanently lost: let it vote again
+    quorate wal repair --data-dir ./master-1 --assume-torn
 
 Exit codes of verify and repair:
   0  whole, or with a torn tail: a start passes over it
@@ -77,9 +81,13 @@ pub(super) struct RepairArgs {
     /// Only say what would be cut off
     #[arg(long)]
     dry_run: bool,
-    /// Go on without the newest file of the log if that is gone: only where this master is the whole cluster
+    /// Continue without a corrupt end of the log; in a cluster of one, also without its newest file
     #[arg(long)]
     accept_loss: bool,
+    /// Treat an unreadable end of the log as a torn write, so that this master votes without waiting for all
+    /// other voters; if it was corruption, acknowledged writes may be lost
+    #[arg(long, conflicts_with = "accept_loss")]
+    assume_torn: bool,
 }
 
 impl WalCommand {
@@ -95,7 +103,7 @@ impl WalCommand {
 impl From<OpenError> for Failure {
     fn from(error: OpenError) -> Self {
         let next = match &error {
-            OpenError::Corrupt { .. } => {
+            OpenError::Corrupt { .. } | OpenError::Lost { .. } => {
                 "a start rebuilds it while the other masters run; if that fails, move the directory away, then `quorate member replace ID`, and start \
                  the master with --join and an empty directory (`quorate etcd`: with --initial-cluster-state existing); it gets everything from the others"
             }
@@ -243,18 +251,46 @@ fn accept_loss(disk: &Arc<dyn Disk>, dry_run: bool) -> Result<Option<Loss>, Fail
     })
 }
 
+fn assume_torn(disk: &Arc<dyn Disk>, dry_run: bool, format: Format) -> Result<(), Failure> {
+    let was_uncertain = inspect::assume_torn(disk, dry_run)?;
+    if format == Format::Json {
+        return output::json(&json!({ "dry_run": dry_run, "assumed_torn": was_uncertain }));
+    }
+
+    output::line(match (was_uncertain, dry_run) {
+        (false, _) => "the end of the log is not uncertain: nothing is changed",
+        (true, true) => "the end of the log is uncertain, and would count as a torn write",
+        (true, false) => "the end of the log now counts as a torn write: this master votes at its next start",
+    })
+}
+
+/// Whether the log still continues into this file.
+fn is_readable(disk: &dyn Disk, file: &str) -> bool {
+    read_all(disk, file).is_ok_and(|bytes| decode_segment(&bytes).is_ok())
+}
+
 impl RepairArgs {
     fn run(&self, format: Format) -> Result<(), Failure> {
         let disk = self.place.open()?;
+        if self.assume_torn {
+            return assume_torn(&disk, self.dry_run, format);
+        }
         let lost = if self.accept_loss { accept_loss(&disk, self.dry_run)? } else { None };
 
         if let Some(loss) = lost.as_ref().filter(|_| format == Format::Table) {
             let what = if self.dry_run { "would go on" } else { "goes on" };
-            output::line(&format!(
-                "{} is gone: the log {what} behind entry {}; whatever was written behind it is lost. Members that came \
-                 behind it are not known here: if there are any, replace this master instead",
-                loss.file, loss.last.index
-            ))?;
+            let (file, last) = (&loss.file, loss.last.index);
+            output::line(&if is_readable(&*disk, file) {
+                format!(
+                    "{file} is corrupt at its end: the log {what} after entry {last}; later entries are lost unless \
+                     another master has them"
+                )
+            } else {
+                format!(
+                    "{file} is gone: the log {what} behind entry {last}; whatever was written behind it is lost. Members that came \
+                     behind it are not known here: if there are any, replace this master instead"
+                )
+            })?;
         }
 
         // After a dry run the log still cannot be opened, so nothing can be said about interrupted writes.

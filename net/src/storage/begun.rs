@@ -12,6 +12,7 @@ use super::{
     record::Cursor,
     segment::{Point, file_name},
     shape::LogMetadata,
+    tail::TailRecords,
 };
 use quorate_core::types::StorageId;
 
@@ -96,7 +97,7 @@ fn write(disk: &dyn Disk, bytes: &[u8]) -> Result<(), DiskError> {
     }
 }
 
-/// Refuses a log that ends before a segment that was begun. `end`: where the log ends, and its metadata there; `None`: no
+/// Refuses a log that ends before a segment that was begun, or before what was synced. `end`: where the log ends, and its metadata there; `None`: no
 /// segment can be read.
 ///
 /// # Errors
@@ -107,10 +108,15 @@ pub(super) fn check(
     end: Option<(Point, &LogMetadata)>,
 ) -> Result<(), OpenError> {
     let last = end.map_or(0, |(end, _)| end.sequence);
-    let Some(sequence) = noted(disk, storage)?.filter(|noted| *noted > last) else { return Ok(()) };
+    let sequence = match (noted(disk, storage)?.filter(|noted| *noted > last), end) {
+        (Some(missing), _) => missing,
+        (None, Some((end, _))) if TailRecords { disk, storage }.proves_loss(end)? => last,
+        (None, _) => return Ok(()),
+    };
 
     let file = file_name(sequence);
     let what = match disk.size(&file) {
+        Ok(_) if sequence == last => "is corrupt at its end",
         Ok(0) => "is empty",
         Ok(_) => "does not begin as it was written",
         Err(error) if error.is_missing() => "is gone",

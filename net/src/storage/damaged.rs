@@ -9,6 +9,7 @@ use super::{
     segment::{self, Point},
     shape::LogMetadata,
     snapshots::SnapshotStore,
+    tail::TailRecords,
     values,
 };
 use quorate_core::{
@@ -108,6 +109,7 @@ impl Damaged {
             highest,
             torn: Vec::new(),
         };
-        Storage::resume(&self.snapshots, options, empty).map(drop)
+        Storage::resume(&self.snapshots, options, empty)?;
+        Ok(TailRecords { disk: &*disk, storage: identity.storage }.trust()?)
     }
 }

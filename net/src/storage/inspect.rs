@@ -14,6 +14,7 @@ use super::{
     segment::{SEGMENT_HEADER_BYTES, SegmentHeader, file_name, parse_file_name, segment_other_format},
     snapshots::SnapshotStore,
     survivor::{self, SurvivorError},
+    tail::TailRecords,
     values::Listed,
 };
 use bytes::Bytes;
@@ -298,11 +299,12 @@ pub fn verify(disk: Arc<dyn Disk>) -> Result<Report, OpenError> {
 /// # Errors
 /// Damage, which this does not repair; or an error of the disk.
 pub fn repair(disk: &Arc<dyn Disk>, dry_run: bool) -> Result<Vec<Torn>, OpenError> {
-    let (_, recovery) = read(disk)?;
+    let (identity, recovery) = read(disk)?;
     if dry_run {
         return Ok(recovery.torn);
     }
 
+    TailRecords { disk: &**disk, storage: identity.storage }.preserve_verdict(&recovery)?;
     for Torn { file, offset } in &recovery.torn {
         if *offset == 0 {
             disk.remove(file)?;
@@ -313,6 +315,23 @@ pub fn repair(disk: &Arc<dyn Disk>, dry_run: bool) -> Result<Vec<Torn>, OpenErro
     }
     disk.sync_dir()?;
     Ok(recovery.torn)
+}
+
+/// Declares that an uncertain end of the log was a torn write, so that its master votes again. If it was
+/// corruption, acknowledged writes may be lost. Returns whether it was uncertain; `dry_run` changes nothing.
+///
+/// # Errors
+/// Like [`repair`].
+pub fn assume_torn(disk: &Arc<dyn Disk>, dry_run: bool) -> Result<bool, OpenError> {
+    let (identity, recovery) = read(disk)?;
+    let tail = TailRecords { disk: &**disk, storage: identity.storage };
+    let is_uncertain = tail.is_uncertain(&recovery)?;
+
+    if is_uncertain && !dry_run {
+        repair(disk, false)?;
+        tail.trust()?;
+    }
+    Ok(is_uncertain)
 }
 
 /// What is lost when a log continues without its newest file.
@@ -346,6 +365,8 @@ pub enum LossError {
 /// Lets the log end before its newest file, which is missing. Only allowed for a master that is the whole cluster. With `dry_run`,
 /// only returns what would be lost. `None`: nothing is missing.
 ///
+/// Any master may give up a corrupt end of that file, because it keeps its vote and then has an uncertain tail.
+///
 /// # Errors
 /// There are other members; the rest of the log is damaged; or an error of the disk.
 pub fn accept_loss(disk: &Arc<dyn Disk>, dry_run: bool) -> Result<Option<Loss>, LossError> {
@@ -357,6 +378,15 @@ pub fn accept_loss(disk: &Arc<dyn Disk>, dry_run: bool) -> Result<Option<Loss>, 
     };
 
     let identity = identity(&**disk).map_err(failed)?;
+    let recovery = recover(&**disk, identity).map_err(failed)?;
+    if let Some(log) = recovery.as_ref().filter(|log| file_name(log.end.sequence) == file) {
+        if !dry_run {
+            let tail = TailRecords { disk: &**disk, storage: identity.storage };
+            tail.accept_loss().map_err(|error| failed(error.into()))?;
+        }
+        return Ok(Some(Loss { file, last: log.content.shape.last() }));
+    }
+
     let store = SnapshotStore::new(Arc::clone(disk), identity).accepting_loss();
     let held = survivor::examine_beside(&store)?.held;
 
@@ -364,10 +394,7 @@ pub fn accept_loss(disk: &Arc<dyn Disk>, dry_run: bool) -> Result<Option<Loss>, 
     let others = match held.state.members() {
         Some(members) => members.record().members.iter().map(|member| NodeId(member.id)).collect(),
         // The log ends before the first record of the members, so the founding voters are the members.
-        None => {
-            let recovery = recover(&**disk, identity).map_err(failed)?;
-            recovery.map_or_else(Vec::new, |found| found.content.voters.into_keys().collect())
-        }
+        None => recovery.map_or_else(Vec::new, |found| found.content.voters.into_keys().collect()),
     };
     if let Some(other) = others.into_iter().find(|other| *other != node) {
         return Err(LossError::Members { node, other });

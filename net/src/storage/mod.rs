@@ -15,10 +15,11 @@
 //! * [`scrub`]: checking files that are no longer written. [`space`]: limits of disk space.
 //!
 //! # Guarantees
-//! When [`Storage::write`] returns `Ok`, its data survives any crash or power loss. A batch is there completely or not at all.
+//! When [`Storage::write`] returns `Ok`, its data survives any crash or power loss. Of an interrupted batch, everything
+//! survives, or at most its term and vote.
 //!
-//! Damage to durable data is found and refused, except in the very last batch, where it looks like an interrupted write. The loss of a
-//! whole segment is found as well, even of the newest.
+//! Corruption of durable data is found and refused, and so is the loss of a whole segment. Only after a power
+//! loss can corruption of the last batches look like a torn write: `tail.rs` says what happens then.
 //!
 //! No valid byte is overwritten, and no segment is written by two runs: each run begins a new segment, and repeats in it whatever no
 //! completed sync has confirmed. So a failed sync, after which a system may show bytes that are not on the disk, does no harm across a
@@ -53,6 +54,7 @@ pub mod shape;
 pub mod snapshots;
 pub mod space;
 pub mod survivor;
+mod tail;
 pub mod values;
 pub mod wal;
 

@@ -2,8 +2,8 @@
 //!
 //! The last segment is the newest one with a complete first batch. Its header names the segment before it, and so on. A
 //! segment with a successor must be intact up to the offset that the successor names. In the last segment, whatever
-//! follows the last complete batch counts as an interrupted write, unless a later batch says that it was durable. Only
-//! such a watermark proves that: the sectors of one unsynced batch may reach the disk in any order.
+//! follows the last complete batch counts as an interrupted write, unless a later batch says that it was durable, or
+//! the record in `tail.rs` does. Nothing else proves that: the sectors of one unsynced batch may reach the disk in any order.
 //!
 //! Segments are read in pieces of [`WAL_READ_BYTES`](quorate_core::limits::WAL_READ_BYTES), and the data of entries shares
 //! the bytes that were read.
@@ -287,7 +287,8 @@ impl<'disk> Reader<'disk> {
 
             // In a recycled file, bytes of the former segment do not mean that something was written.
             let whole = scan.as_ref().map_or(0, |scan| scan.end().offset);
-            if begun || (written && !recycled) {
+            let has_valid_head = corruption.offset > whole;
+            if has_valid_head || begun || (written && !recycled) {
                 torn.push(Torn { file: file_name(sequence), offset: whole });
             }
         }

@@ -268,6 +268,9 @@ pub fn behind(
         const ZEROS: [u8; 4096] = [0; 4096];
         found.written |= bytes.chunks(ZEROS.len()).any(|piece| piece != &ZEROS[..piece.len()]);
 
+        // The head itself may be what is broken.
+        found.begun |= base == from && record::read(place, Window { base, bytes: &bytes }, HEAD).is_ok();
+
         // Up to here a head fits completely into the bytes that were read.
         let places = (bytes.len() + record::ALIGNMENT).saturating_sub(HEAD);
         let mut at = 0;

@@ -14,6 +14,7 @@ use super::{
     segment::{Checkpoint, Footer, Point, SEGMENT_HEADER_BYTES, SegmentHeader, file_name, parse_file_name},
     shape::LogMetadata,
     snapshots::SnapshotStore,
+    tail::TailRecords,
     values::{self, ValueMemory},
 };
 use quorate_core::{
@@ -63,6 +64,10 @@ pub struct Storage {
     failed: Option<StorageError>,
     /// Where the log was found to end in an interrupted write, when it was opened.
     pub(crate) torn: Option<Torn>,
+    /// Whether the log may have lost acknowledged entries at its end.
+    pub(crate) is_tail_uncertain: bool,
+    /// The machine's current boot, if the [`TailRecords`] of this segment can be written.
+    boot: Option<u64>,
 }
 
 impl fmt::Debug for Storage {
@@ -120,10 +125,16 @@ impl Storage {
         identity.check(&*disk, identity::FILE, &found)?;
 
         let snapshots = SnapshotStore::with_values(disk, found, memory);
-        let (recovery, choice) = begin(&snapshots, load)?;
+        let (mut recovery, choice) = begin(&snapshots, load)?;
+        let tail = TailRecords { disk: &*snapshots.directory().0, storage: found.storage };
+        let is_tail_uncertain = tail.preserve_verdict(&recovery)?;
+        if is_tail_uncertain {
+            tail.restore_ballot(&mut recovery.content.hard_state)?;
+        }
         let recovery = if choice.longer { recovery.anew() } else { recovery };
 
-        let (storage, content) = Self::resume(&snapshots, options, recovery)?;
+        let (mut storage, content) = Self::resume(&snapshots, options, recovery)?;
+        storage.is_tail_uncertain = is_tail_uncertain;
         snapshots.clean()?;
         snapshots.sweep().map_err(|error| snapshots.open_error(error))?;
         choice.tell();
@@ -192,6 +203,8 @@ impl Storage {
             buffer: Vec::new(),
             failed: None,
             torn: None,
+            is_tail_uncertain: false,
+            boot: None,
         })
     }
 
@@ -244,7 +257,7 @@ impl Storage {
     }
 
     /// Writes all parts of all writes, in order, as one batch with one sync. When it returns `Ok`, all of it is
-    /// durable; after a crash before that, all of it is there or nothing.
+    /// durable; after a crash before that, all of it is there, or at most its term and vote.
     ///
     /// # Errors
     /// An error is final: every later call returns the first one.
@@ -271,6 +284,7 @@ impl Storage {
             self.segments.last().is_some_and(|current| current.sequence == self.end.sequence),
             "the last kept segment is the one that is being written"
         );
+        let before = self.hard_state;
         let mut batch = BatchWriter::new(self.place(), self.end.offset, std::mem::take(&mut self.buffer));
         for write in writes {
             self.encode(&mut batch, write)?;
@@ -302,15 +316,46 @@ impl Storage {
 
         let file = file_name(self.end.sequence);
         self.disk.write_at(&file, self.end.offset, &bytes)?;
-        self.disk.sync(&file)?;
+        self.sync_batch(&file, before)?;
 
         self.end.offset += bytes.len() as u64;
         self.end.checksum = checksum;
         self.seen.records += records;
         self.keep_buffer(bytes);
+        self.record_tail(writes)?;
 
         if writes.iter().any(|write| write.start.is_some()) {
             self.trim()?;
+        }
+        Ok(())
+    }
+
+    fn tail(&self) -> TailRecords<'_> {
+        TailRecords { disk: &*self.disk, storage: self.identity.storage }
+    }
+
+    /// Syncs the current segment, and a copy of the term and the vote if they differ from those `before`.
+    fn sync_batch(&self, file: &str, before: HardState) -> Result<(), DiskError> {
+        let HardState { term, vote, .. } = self.hard_state;
+        if self.boot.is_none() || (term, vote) == (before.term, before.vote) {
+            return self.disk.sync(file);
+        }
+
+        self.tail().record_ballot(self.hard_state)?;
+        self.disk.sync_both(file, begun::FILE)
+    }
+
+    /// Records that these writes are durable, before anybody is told so.
+    fn record_tail(&mut self, writes: &[Write]) -> Result<(), DiskError> {
+        if let Some(boot) = self.boot {
+            self.tail().record_end(boot, self.end)?;
+        }
+
+        // Only the current leader makes such an entry, and it follows everything that is committed.
+        let mut newest = writes.iter().filter_map(|write| write.entries.last());
+        if self.is_tail_uncertain && newest.any(|entry| entry.term == self.hard_state.term) {
+            self.tail().trust()?;
+            self.is_tail_uncertain = false;
         }
         Ok(())
     }
@@ -402,6 +447,7 @@ impl Storage {
         begun::note(&*self.disk, self.identity.storage, sequence)?;
 
         self.end = Point { sequence, offset: bytes.len() as u64, checksum };
+        self.boot = self.tail().begin(self.end)?;
         self.sealed = false;
         self.asked = false;
         self.seen = Footer { records, ..Footer::default() };

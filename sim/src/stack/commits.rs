@@ -483,6 +483,20 @@ impl Commits {
         fate
     }
 
+    /// A directory has opened with an uncertain tail. It may have the vote of the write that was in progress
+    /// without its entries. If it was corrupted it may lack durable entries, but never a durable vote.
+    pub(super) fn opens_uncertain(&mut self, place: usize, recovered: &Recovered, is_corrupt: bool) {
+        let HardState { term, vote, .. } = recovered.hard_state;
+        let image = &mut self.images[place];
+        if (term, vote.is_some()) > (image.hard_state.term, image.hard_state.vote.is_some()) {
+            image.hard_state = HardState { term, vote, ..image.hard_state };
+        }
+        if is_corrupt && (term, vote) == (image.hard_state.term, image.hard_state.vote) {
+            *image = Image::of(recovered);
+            self.rebuilding.remove(&place);
+        }
+    }
+
     /// A peer's state has replaced a master's log.
     fn rebuilt(&mut self, ledger: &mut Ledger, place: usize, new: Image) {
         let old = &self.images[place];

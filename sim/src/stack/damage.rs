@@ -42,6 +42,8 @@ pub(super) struct Troubles {
     pub(super) rotten: bool,
     /// Whether the master has stopped at a value that it could not get back.
     pub(super) was_stuck: bool,
+    /// Whether the master has last started with an uncertain end of its log.
+    pub(super) has_uncertain_tail: bool,
     /// For each damaged file its correct and its present content.
     damaged_files: BTreeMap<String, DamagedFile>,
     /// The damage that the master was told about.
@@ -120,15 +122,13 @@ fn content(disk: &MemoryDisk, name: &str, bytes: u64) -> Vec<u8> {
     disk.read(name, 0, usize::try_from(bytes).unwrap_or(usize::MAX)).unwrap_or_default()
 }
 
-/// The current segment, and how much of it was durable before its last batch. Damage within that part cannot be
-/// explained by an interrupted write.
-fn hot(disk: &MemoryDisk) -> Option<(String, u64)> {
+/// The current segment, and the end of its last batch.
+pub(super) fn hot(disk: &MemoryDisk) -> Option<(String, u64)> {
     let names = disk.list().ok()?.into_iter().filter(|name| parse_file_name(name).is_some());
     // Skips a segment that was only prepared.
     let (segment, name) =
         names.rev().find_map(|name| Some((decode_segment(&content(disk, &name, u64::MAX)).ok()?, name)))?;
-    let durable = segment.batches.last()?.head.watermark;
-    (durable > 0).then_some((name, durable))
+    Some((name, segment.end))
 }
 
 impl Troubles {

@@ -1,9 +1,11 @@
 //! Damage that a master finds at its start. While the others are well, it must heal without an operator.
 
-use super::{MILLISECOND, Simulation, World};
+use super::{MILLISECOND, Simulation, World, damage::hot};
 use crate::oracle::AddedRule;
 use quorate_core::{random::Rng, types::Revision};
-use quorate_net::storage::{Disk as _, SnapshotStore, segment, values};
+use quorate_net::storage::{
+    Disk as _, SnapshotStore, batch::BATCH_BYTES, record::HEADER_BYTES, scan::decode_segment, segment, values,
+};
 use quorate_proto::v1 as pb;
 
 /// The most time that a start may take, and how often it is looked at, in milliseconds.
@@ -35,6 +37,31 @@ impl World {
             && !std::mem::replace(&mut master.troubles.was_stuck, true)
     }
 
+    /// Overwrites or cuts off the last batches of the log. After a power loss, batches that vanish without a
+    /// trace cannot be told from batches that were never written, so the first of them keeps its head.
+    fn corrupt_tail(&mut self, place: usize, after_power_loss: bool, draws: &mut Rng) {
+        let disk = &self.masters[place].disk;
+        let Some((name, end)) = hot(disk) else { return };
+        let Ok(log) = decode_segment(&disk.read(&name, 0, end as usize).unwrap_or_default()) else { return };
+        let Some(batch) = log.batches.iter().rev().take(draws.range(1, 6) as usize).next_back() else {
+            return;
+        };
+
+        let from = match draws.range(0, 1) {
+            0 if !after_power_loss => batch.head.offset,
+            _ => draws.range(batch.head.offset + (HEADER_BYTES + BATCH_BYTES) as u64, batch.head.end - 1),
+        };
+        let corrupted = match draws.range(0, 2) {
+            0 => disk.truncate(&name, from),
+            fill => disk.write_at(&name, from, &vec![(fill - 1) as u8; (end - from) as usize]),
+        };
+        if corrupted.and_then(|()| disk.sync(&name)).is_ok() {
+            self.masters[place].troubles.rotten = true;
+            self.count("the end of a log is corrupted");
+            self.tell_master(place, "loses", || format!("{name} from byte {from} on"));
+        }
+    }
+
     /// Removes one of the newest files of a kind, or makes each read of it fail.
     fn lose_file(&mut self, place: usize, draws: &mut Rng) {
         let kind = draws.range(0, 2);
@@ -59,9 +86,15 @@ impl Simulation {
     pub(super) async fn decay(&self, number: usize, place: usize, luck: u32, end_ms: u64) {
         let mut draws = Rng::new(luck.into(), 0);
         let flips = draws.range(0, 1) == 0 && self.world().rot(number, place, draws.range(0, 1) == 0);
-        self.take_down(place, false).await;
+        let loses_tail = !flips && draws.range(0, 1) == 0;
+        let power = loses_tail && draws.range(0, 1) == 0;
+        self.take_down(place, power).await;
         if !flips && !self.world().masters[place].up {
-            self.world().lose_file(place, &mut draws);
+            if loses_tail {
+                self.world().corrupt_tail(place, power, &mut draws);
+            } else {
+                self.world().lose_file(place, &mut draws);
+            }
         }
 
         self.until(end_ms * MILLISECOND).await;

@@ -89,6 +89,10 @@ impl LogWriter for Watched<Storage> {
         sleep(after).await;
         self.told(result).await.map_err(|error| error.to_string())
     }
+
+    fn is_tail_uncertain(&self) -> bool {
+        self.inner.is_tail_uncertain()
+    }
 }
 
 impl SnapshotFiles for Watched<SnapshotStore> {

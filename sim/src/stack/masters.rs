@@ -22,7 +22,7 @@ use quorate_core::{
     types::{NodeId, StorageId},
 };
 use quorate_net::{
-    NodeHandle, NodeParts, RunningNode, ScrubOptions, ServerError,
+    LogWriter as _, NodeHandle, NodeParts, RunningNode, ScrubOptions, ServerError,
     limits::BCRYPT_COST,
     metastore::Lease,
     rt::{Duration, Listener, oneshot, random},
@@ -206,6 +206,16 @@ impl World {
             snapshot_rate: self.plan.masters.log.snapshot_rate,
             flow: self.plan.masters.flow(place),
             level: quorate_core::level::FEATURE_LEVEL,
+        }
+    }
+
+    /// Tells the oracles if a directory has opened with an uncertain tail.
+    pub(super) fn note_tail(&mut self, place: usize, log: &Storage, recovered: &Recovered) {
+        let troubles = &mut self.masters[place].troubles;
+        troubles.has_uncertain_tail = log.is_tail_uncertain();
+        if troubles.has_uncertain_tail {
+            self.commits.opens_uncertain(place, recovered, troubles.rotten);
+            self.count("the end of a log is uncertain");
         }
     }
 
@@ -473,6 +483,7 @@ impl Simulation {
             error.to_string()
         })?;
         let last = recovered.entries.last().map_or(recovered.start.index, |entry| entry.index);
+        world.note_tail(place, &log, &recovered);
         world.starts_from_older(place, &log.snapshots(), last);
         Ok((log, recovered))
     }

@@ -8,7 +8,7 @@ use crate::{
     world::recoverable::{AvailableMachines, CoreMaster, kept_out, recoverable},
 };
 use quorate_core::types::NodeId;
-use quorate_net::storage::{Identity, Storage, StorageOptions};
+use quorate_net::storage::{Disk, Identity, Storage, StorageOptions, inspect::assume_torn};
 use quorate_proto::v1::{self as pb, client_request::Body as Ask};
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -20,6 +20,8 @@ const LOOK_MS: u64 = 100;
 /// While an executor outside of the core comes and goes, masters need only have the entries that were committed this long ago, in
 /// milliseconds.
 const LOOK_BACK_MS: u64 = 1_000;
+/// How long an operator lets a master with an uncertain tail wait for a lost voter, in milliseconds.
+const UNCERTAIN_MS: u64 = 10_000;
 /// How often services are canceled, in milliseconds.
 const CANCEL_EVERY_MS: u64 = 1_500;
 
@@ -39,6 +41,9 @@ impl Simulation {
                 self.start_agent(usize::from(place));
             }
             self.cut_outside_leader();
+            if self.now() - begun > UNCERTAIN_MS * MILLISECOND {
+                self.assume_torn_writes(&core).await;
+            }
             self.operator_tidies(&core).await;
             let (open, apart, busy, idle, changing) = {
                 let mut world = self.world();
@@ -94,6 +99,30 @@ impl Simulation {
         }
     }
 
+    /// Follows the runbook for an uncertain tail. If all voters are back, the cluster must do without it.
+    async fn assume_torn_writes(&self, core: &CorePlan) {
+        for place in core.masters.iter().map(|&place| usize::from(place)) {
+            let is_due = {
+                let world = self.world();
+                let available = world.available_machines(core);
+                let master = &world.masters[place];
+                available.masters.iter().filter(|it| it.intact).count() < available.voters
+                    && master.troubles.has_uncertain_tail
+                    && !master.troubles.rotten
+                    && master.status.as_ref().is_some_and(|(_, it)| it.leader == 0 && !it.alarms.is_empty())
+            };
+
+            if is_due && self.take_down(place, false).await {
+                let disk: Arc<dyn Disk> = self.world().masters[place].disk.clone();
+                if let Err(error) = assume_torn(&disk, false) {
+                    self.world().fail(Rule::DiskContract, format!("node {}: {error}", place + 1));
+                }
+                self.world().count("an operator assumes a torn write");
+                self.bring_up(place);
+            }
+        }
+    }
+
     /// Reads every key once more: all acknowledged writes must be there.
     pub(super) async fn read_all(&self, client: &mut SimulatedClient) {
         let keys: Vec<_> = self.world().commits.reference.keys.keys().cloned().collect();
@@ -120,6 +149,7 @@ impl Simulation {
             let world = &mut *world;
             match opened {
                 Ok((log, recovered)) => {
+                    world.note_tail(place, &log, &recovered);
                     world.commits.recovered(&mut world.ledger, place, &recovered);
                     let rotten = world.masters[place].troubles.rotten;
                     let found = findings(&log.snapshots());

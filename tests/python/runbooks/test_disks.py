@@ -109,7 +109,6 @@ def test_each_kind_of_damage_heals_and_ends_with_equal_hashes():
 
         for name, damage in draws.sample(list(DAMAGE.items()), len(DAMAGE)):
             master = draws.choice(cluster.masters)
-            # Damage to the very last write would look like a crash during it.
             for number in range(4):
                 fill(master, [f"k/{name}/{number}"])
                 wait_until("a read", lambda master=master: succeeds(master, "kv/range", key=b64("-")))

@@ -105,6 +105,8 @@ pub(crate) struct Driver {
     events: u64,
     /// Asked before each step: another process may have gone on with the log, and then no answer from this state is true.
     pub(crate) tenure: Option<Tenure>,
+    /// See [`LogWriter::is_tail_uncertain`].
+    pub(crate) is_tail_uncertain: bool,
 }
 
 impl Driver {
@@ -137,6 +139,7 @@ impl Driver {
             tape: None,
             events: 0,
             tenure: None,
+            is_tail_uncertain: false,
         }
     }
 
@@ -150,6 +153,13 @@ impl Driver {
         self.drain();
         if stored != v2::Provenance::default() {
             self.feed(FullInput::Provenance(Box::new(stored)));
+        }
+        if self.is_tail_uncertain {
+            tracing::warn!(
+                "the end of the log was torn or corrupt: this master votes only after it has heard from a leader or \
+                 from all other voters"
+            );
+            self.feed(FullInput::UncertainTail);
         }
         let mut timer = Box::pin(rt::sleep_until(Instant::now()));
 

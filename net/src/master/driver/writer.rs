@@ -28,6 +28,11 @@ pub trait LogWriter: Send + 'static {
     /// # Errors
     /// The disk's error. It is final: nothing may be written after it.
     fn write(&mut self, batch: &[Write]) -> impl Future<Output = Result<(), String>> + Send;
+
+    /// Whether the log may have lost acknowledged entries at its end. The node is told at its start.
+    fn is_tail_uncertain(&self) -> bool {
+        false
+    }
 }
 
 /// The snapshots on disk. Used by two threads, which it may block: one writes the node's own state, which can take long; the other

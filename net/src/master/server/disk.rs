@@ -24,6 +24,10 @@ impl LogWriter for Storage {
     fn write(&mut self, batch: &[Write]) -> impl Future<Output = Result<(), String>> + Send {
         ready(Self::write(self, batch).map_err(|error| text(&error)))
     }
+
+    fn is_tail_uncertain(&self) -> bool {
+        self.is_tail_uncertain
+    }
 }
 
 /// Wraps `wanted` so that it sleeps before each chunk, and a large state is written at an even pace. The saver has its own

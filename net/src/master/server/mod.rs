@@ -260,6 +260,7 @@ fn assemble<L: LogWriter, S: SnapshotFiles>(
         Arc::clone(&work),
     );
 
+    let is_tail_uncertain = log.is_tail_uncertain();
     let (writes, writes_queue) = mpsc::unbounded_channel();
     let writer = rt::dedicated("quorate-log", write_all(log, writes_queue, lanes.clone(), Arc::clone(&work)));
 
@@ -338,6 +339,7 @@ fn assemble<L: LogWriter, S: SnapshotFiles>(
     let mut driver = Driver::new(identity.node, node, clock, timing.heartbeat, reader, outlets);
     driver.record(recorder);
     driver.tenure = tenure;
+    driver.is_tail_uncertain = is_tail_uncertain;
 
     Ok(RunningNode {
         handle,

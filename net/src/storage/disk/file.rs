@@ -18,10 +18,13 @@ use std::{
         Arc, Mutex, PoisonError,
         atomic::{AtomicU64, Ordering},
     },
+    thread,
 };
 
 /// The file that is locked while the directory is in use.
 const LOCK: &str = "lock";
+/// A random UUID that Linux generates at each boot.
+const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 
 const DIRECTORY_MODE: u32 = 0o700;
 const FILE_MODE: u32 = 0o600;
@@ -337,6 +340,24 @@ impl Disk for FileDisk {
 
     fn sync(&self, name: &str) -> Result<(), DiskError> {
         Self::run("sync", name, || Ok(rustix::fs::fdatasync(&self.handle(name)?.file)?))
+    }
+
+    fn sync_both(&self, one: &str, other: &str) -> Result<(), DiskError> {
+        thread::scope(|scope| {
+            let concurrent = thread::Builder::new().spawn_scoped(scope, || self.sync(other));
+            self.sync(one)?;
+            match concurrent {
+                Ok(thread) => thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)),
+                Err(_) => self.sync(other),
+            }
+        })
+    }
+
+    fn boot_id(&self) -> Option<u64> {
+        let uuid = fs::read_to_string(BOOT_ID).unwrap_or_default();
+        let id = u128::from_str_radix(&uuid.trim().replace('-', ""), 16);
+        // Without the kernel's id, any start may follow a power loss.
+        Some(id.map_or_else(|_| crate::shared::rt::random(), |id| id as u64))
     }
 
     fn rename(&self, from: &str, to: &str) -> Result<(), DiskError> {

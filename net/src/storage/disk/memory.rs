@@ -74,6 +74,7 @@ struct Inner {
     operations: u64,
     /// The most bytes that one sync had to write.
     largest_sync: usize,
+    power_losses: u64,
 }
 
 /// A directory in memory. Deterministic. `Clone` copies all data.
@@ -151,6 +152,7 @@ impl MemoryDisk {
         self.crash();
 
         let mut inner = self.inner();
+        inner.power_losses += 1;
         let changes = std::mem::take(&mut inner.unsynced_names);
         let mut names = std::mem::take(&mut inner.durable_names);
 
@@ -337,6 +339,10 @@ impl Disk for MemoryDisk {
 
     fn location(&self) -> String {
         "(memory)".to_owned()
+    }
+
+    fn boot_id(&self) -> Option<u64> {
+        Some(self.inner().power_losses)
     }
 
     fn list(&self) -> Result<Vec<String>, DiskError> {

@@ -104,6 +104,20 @@ pub trait Disk: Send + Sync + 'static {
     /// `NotFound` if there is no such file.
     fn sync(&self, name: &str) -> Result<(), DiskError>;
 
+    /// Syncs two files, concurrently if possible.
+    ///
+    /// # Errors
+    /// Like `sync`.
+    fn sync_both(&self, one: &str, other: &str) -> Result<(), DiskError> {
+        self.sync(one).and_then(|()| self.sync(other))
+    }
+
+    /// A number that changes whenever unsynced writes may have been lost. With `None`, for a disk that does not
+    /// keep such writes when the process ends, a broken last batch of the log always counts as a torn write.
+    fn boot_id(&self) -> Option<u64> {
+        None
+    }
+
     /// Renames a file atomically, replacing any file with the new name.
     ///
     /// # Errors

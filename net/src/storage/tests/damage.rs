@@ -40,7 +40,7 @@ fn last_index(recovered: &Recovered) -> u64 {
 }
 
 #[test]
-pub(super) fn a_bit_that_changed_is_refused_everywhere_but_in_the_last_batch() {
+pub(super) fn a_bit_that_changed_is_refused_everywhere() {
     let disk = directory(3);
     let files = segments(&disk);
     assert!(files.len() >= 4, "{files:?}");
@@ -48,21 +48,26 @@ pub(super) fn a_bit_that_changed_is_refused_everywhere_but_in_the_last_batch() {
     for file in disk.list().unwrap().iter().filter(|name| name.starts_with("wal-")) {
         let bytes = disk.read(file, 0, 1 << 20).unwrap();
         let last = Some(file) == files.last();
-        let last_batch = decode_segment(&bytes).unwrap().batches.pop().unwrap().head.offset;
+        let end = decode_segment(&bytes).unwrap().end;
         for byte in 0..bytes.len() as u64 {
             let copy = Arc::new(MemoryDisk::clone(&disk));
             assert!(copy.flip_bit(file, byte * 8 + draws.range(0, 7)));
             match open(&copy) {
                 Ok((_, recovered)) => {
-                    let beyond = last && byte >= last_batch || is_unread(&disk, file, byte);
+                    let beyond = last && byte >= end || is_unread(&disk, file, byte);
                     assert!(beyond, "{file} byte {byte} was not noticed");
-                    assert!(last_index(&recovered) >= 16, "{file} byte {byte}");
+                    assert_eq!(last_index(&recovered), 17, "{file} byte {byte}");
                 }
                 Err(error) => {
-                    assert!(!(last && byte >= last_batch), "{file} byte {byte}: {error}");
+                    assert!(!(last && byte >= end), "{file} byte {byte}: {error}");
                     assert!(error.to_string().contains(file.as_str()), "{error}");
                     assert!(
-                        matches!(error, OpenError::Corrupt { .. } | OpenError::OtherFormat { .. }),
+                        matches!(
+                            error,
+                            OpenError::Corrupt { .. }
+                                | OpenError::Lost { .. }
+                                | OpenError::OtherFormat { .. }
+                        ),
                         "{error}"
                     );
                 }
@@ -180,6 +185,7 @@ fn any_sectors_of_the_batch_that_was_being_written_may_be_lost() {
     let file = segments(&disk).pop().unwrap();
     let before = disk.read(&file, 0, 1 << 20).unwrap();
     let durable = decode_segment(&before).unwrap().end;
+    let unsynced = MemoryDisk::clone(&disk);
     storage.write(&[entries(1, 4, 6, 900)]).unwrap();
     let bytes = disk.read(&file, 0, 1 << 20).unwrap();
     let sectors = decode_segment(&bytes).unwrap().end.div_ceil(512) - durable / 512;
@@ -190,7 +196,7 @@ fn any_sectors_of_the_batch_that_was_being_written_may_be_lost() {
             let sector = at as u64 / 512 - durable / 512;
             *byte *= u8::from(lost.checked_shr(u32::try_from(sector).unwrap()).unwrap_or(0) & 1 == 0);
         }
-        let copy = Arc::new(MemoryDisk::clone(&disk));
+        let copy = Arc::new(MemoryDisk::clone(&unsynced));
         copy.write_at(&file, 0, &left).unwrap();
         let report = verify(Arc::<MemoryDisk>::clone(&copy)).unwrap();
         let all = (1_u64 << sectors) - 1;

@@ -11,6 +11,7 @@ mod peers;
 mod recycle;
 mod scrub;
 mod snapshots;
+mod tail;
 mod values;
 
 use super::{Identity, MemoryDisk, OpenError, SnapshotStore, Storage, StorageOptions};

@@ -56,6 +56,8 @@ struct World {
     sure: Model,
     /// The expected content if the failed write reached the disk.
     maybe: Option<Model>,
+    /// The terms and votes of interrupted writes. Their copies may survive without the rest.
+    interrupted: Vec<(Term, Option<NodeId>)>,
     snapshot: LogPosition,
     fill: u64,
 }
@@ -70,7 +72,16 @@ impl World {
         let segment_bytes = draws.range(200, 4000);
         let disk = Arc::new(MemoryDisk::new());
         let sure = Model::default();
-        Self { disk, draws, segment_bytes, sure, maybe: None, snapshot: LogPosition::default(), fill: 0 }
+        Self {
+            disk,
+            draws,
+            segment_bytes,
+            sure,
+            maybe: None,
+            interrupted: Vec::new(),
+            snapshot: LogPosition::default(),
+            fill: 0,
+        }
     }
 
     fn entries(&mut self, model: &Model, term: u64) -> Vec<Entry> {
@@ -106,6 +117,8 @@ impl World {
         let commit = self.draws.range(next.hard_state.commit.0.max(next.start.index.0), next.last().index.0);
         if write.start.is_some() || chance(&mut self.draws, 2) {
             let vote = chance(&mut self.draws, 2).then_some(NodeId(self.draws.range(1, 3)));
+            // No node takes a vote back within its term.
+            let vote = vote.or(model.hard_state.vote.filter(|_| model.hard_state.term.0 == term));
             write.hard_state = Some(HardState { term: Term(term), vote, commit: Index(commit) });
         }
         if chance(&mut self.draws, 10) {
@@ -207,6 +220,7 @@ impl World {
             Err(error) => {
                 assert!(matches!(error, crate::storage::StorageError::Disk(_)), "{error}");
                 assert_eq!(storage.write(&[]), result, "a failed storage stays so");
+                self.interrupted.push((next.hard_state.term, next.hard_state.vote));
                 self.maybe = Some(next);
             }
         }
@@ -215,6 +229,14 @@ impl World {
 
     fn compare(&mut self, recovered: &Recovered) {
         let found = Model::read(recovered);
+        let HardState { term, vote, .. } = found.hard_state;
+        let sure = &mut self.sure.hard_state;
+        if (term, vote.is_some()) > (sure.term, sure.vote.is_some())
+            && self.interrupted.contains(&(term, vote))
+        {
+            *sure = HardState { term, vote, ..*sure };
+        }
+
         if self.maybe.as_ref() == Some(&found) {
             self.sure = found;
         } else {

@@ -42,8 +42,10 @@ fn an_append_takes_one_write_and_one_sync_and_creates_no_file() {
         let before = disk.operations();
         let files = segments(&disk).len();
         storage.write(&[entries(1, index, index, 100), entries(1, index + 1, index + 1, 9)]).unwrap();
-        // Two operations per write; six when the write begins a prepared segment, which is also noted.
-        assert!([2, 6].contains(&(disk.operations() - before)), "entry {index}");
+        // The write, its sync and the record of its end. The first one also copies its vote, and one that
+        // begins a prepared segment also notes that.
+        let expected: &[u64] = if index == 1 { &[5] } else { &[3, 8] };
+        assert!(expected.contains(&(disk.operations() - before)), "entry {index}");
         assert_eq!(segments(&disk).len(), files, "entry {index}: a write made a file");
         if index % 7 == 0 {
             helper.run_waiting();

@@ -83,8 +83,8 @@ pub async fn rebuild_if_needed(
     true
 }
 
-/// Damage to the last write looks like a crash during it. If a log has ended so, the other masters are asked whether they were
-/// promised more than it holds. If so, a rebuild is tried.
+/// If the end of the log was unreadable, asks the other masters whether it has acknowledged more than it holds,
+/// and if so tries a rebuild. Their silence proves nothing, so an uncertain tail stays uncertain.
 async fn rebuild_if_cut_short(
     log: &Storage,
     recovered: &Recovered,
@@ -92,7 +92,9 @@ async fn rebuild_if_cut_short(
     security: &Security,
     options: StorageOptions,
 ) -> bool {
-    let Some(torn) = &log.torn else { return false };
+    if log.torn.is_none() && !log.is_tail_uncertain {
+        return false;
+    }
     let snapshot = recovered.snapshot.as_ref();
     let last = recovered.entries.last().map_or(recovered.start.index, |entry| entry.index);
     let held = (recovered.hard_state.term.0, snapshot.map_or(last, |it| it.at.index.max(last)).0);
@@ -108,7 +110,7 @@ async fn rebuild_if_cut_short(
     }
 
     // Even a rebuild that fails may have begun a new log.
-    rebuild.run(&format!("{} from byte {} on, which was acknowledged", torn.file, torn.offset)).await;
+    rebuild.run(&format!("the log after entry {last}, which was acknowledged")).await;
     true
 }
 

@@ -21,6 +21,7 @@ from members import Member, b64, run, wait_until
 from programs import PROGRAM, TARGET, TOOLS
 from schedulers import NOMAD, nomad_version, tasks
 from simulations import print_simulations
+from slow_disk import with_slow_syncs
 
 # The figures of one run of one program, by the names of their rows.
 Figures = dict[str, float]
@@ -46,6 +47,7 @@ SECONDS = 12
 PUTS_SECONDS = 8
 # Election timeouts are random, so one run of the part `failover` is the mean of so many.
 KILLS = 8
+SLOW_SYNCS_MS = (10, 100, 500)
 
 
 def rates(program: pathlib.Path) -> Figures:
@@ -99,6 +101,38 @@ def pause_ms(program: pathlib.Path) -> float:
         return (time.monotonic() - begun) * 1000
 
 
+def slow_disks(program: pathlib.Path) -> Figures:
+    figures = {}
+    for sync_ms in SLOW_SYNCS_MS:
+        name = f"fsync of {sync_ms} ms"
+        cluster = EtcdCluster(program, 3)
+        cluster.program = with_slow_syncs(cluster.program, sync_ms, cluster.place)
+
+        with cluster:
+            first_term = term(cluster.leader())
+            for clients, label in (1, "1 client"), (64, "64 clients"):
+                report = bench(cluster, f"put --clients {clients} --duration {PUTS_SECONDS}s")
+                figures[f"{name}: puts a minute, {label}"] = 60 * report["per_second"]
+            figures[f"{name}: terms under that load"] = 1 + term(cluster.leader()) - first_term
+            figures[f"{name}: from the leader's kill to the next put, ms"] = slow_pause_ms(cluster)
+    return figures
+
+
+def term(member: Member) -> int:
+    return int(member.call("maintenance/status")["raftTerm"])
+
+
+def slow_pause_ms(cluster: EtcdCluster) -> float:
+    """A put cannot be given up early on a slow disk, so it is sent when a member says that it leads."""
+    leader = cluster.leader()
+    begun = time.monotonic()
+    leader.running.kill()
+
+    put = json.dumps({"key": b64("k")})
+    wait_until("a put", lambda: cluster.leader().request("/v3/kv/put", put)[0] == 200)
+    return (time.monotonic() - begun) * 1000
+
+
 def size(keys: int, value_bytes: int, program: pathlib.Path) -> Figures:
     name = f"{keys:,} values of {value_bytes:,} bytes"
     with EtcdCluster(program, 3, QUOTA) as cluster:
@@ -119,6 +153,7 @@ def size(keys: int, value_bytes: int, program: pathlib.Path) -> Figures:
 MEASURES: dict[str, Measure] = {
     "rates": rates,
     "failover": failover,
+    "slow-disks": slow_disks,
     "keys": partial(size, 1_000_000, 256),
     "values": partial(size, 300_000, 4096),
 }

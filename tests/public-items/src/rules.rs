@@ -49,7 +49,7 @@ fn of_released_item(item: &str, before: &Members, now: &Members) -> Vec<String> 
 
     for (key, old) in before {
         match now.get(key) {
-            Some(new) if new == old => {}
+            Some(new) if new == old || extends_oneof(old, new) => {}
             Some(new) if key == "order" => problems.extend(of_order(old, new)),
             Some(new) => problems.push(changed(key, old, new)),
             // A trait's member that gets a default asks less of programs.
@@ -67,6 +67,12 @@ fn of_released_item(item: &str, before: &Members, now: &Members) -> Vec<String> 
         );
     }
     problems
+}
+
+/// Whether a `oneof` has only gained tags. The rules for enums decide whether it may gain their variants.
+fn extends_oneof(old: &str, new: &str) -> bool {
+    let added = old.strip_suffix(')').and_then(|kept| new.strip_prefix(kept));
+    old.contains("prost(oneof=") && added.is_some_and(|tags| tags.starts_with(", "))
 }
 
 fn changed(key: &str, old: &str, new: &str) -> String {

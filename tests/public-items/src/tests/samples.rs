@@ -77,6 +77,16 @@ fn a_member_that_is_gone_is_refused() {
 }
 
 #[test]
+fn a_oneof_may_gain_tags_and_must_keep_those_that_it_has() {
+    let source = r#"pub struct S { #[prost(oneof = "Body", tags = "2, 3")] pub body: u8 }"#;
+
+    allowed(source, &source.replace("2, 3", "2, 3, 4"));
+    for tags in ["2", "2, 34", "2, 4, 5"] {
+        edit_refused(source, "2, 3", tags, "has changed `field body`");
+    }
+}
+
+#[test]
 fn a_changed_signature_is_refused() {
     edit_refused("pub fn f(x: u32) {}", "u32", "u64", "has changed from `fn(u32)` to `fn(u64)`");
     edit_refused("pub fn f() -> Option<u8> {}", "Option", "Vec", "`fn a::f` has changed");

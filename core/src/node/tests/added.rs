@@ -459,6 +459,11 @@ fn a_forwarded_request_is_checked_like_any_message_and_never_forwarded_again() {
             };
             assert!(matches!(envelope.body, Some(pb::envelope::Body::ForwardRefusal(_))), "{envelope:?}");
         }
+        if head.as_ref().is_some_and(|head| head.storage == 1) {
+            // An unknown directory is only asked for its history.
+            let Some(FullOutput::Send { envelope, .. }) = node.poll_full() else { panic!("no question") };
+            assert!(matches!(envelope.body, Some(v2::envelope::Body::History(_))), "{envelope:?}");
+        }
         assert!(node.poll_full().is_none(), "{head:?}");
     }
 }

@@ -103,7 +103,7 @@ impl WalCommand {
 impl From<OpenError> for Failure {
     fn from(error: OpenError) -> Self {
         let next = match &error {
-            OpenError::Corrupt { .. } | OpenError::Lost { .. } => {
+            OpenError::Corrupt { .. } => {
                 "a start rebuilds it while the other masters run; if that fails, move the directory away, then `quorate member replace ID`, and start \
                  the master with --join and an empty directory (`quorate etcd`: with --initial-cluster-state existing); it gets everything from the others"
             }

@@ -5,6 +5,10 @@
 //! So after a crash at any point, the noted segment exists, or a later one does. The file fits one sector and is overwritten in
 //! place. If it is missing or incomplete, nothing is known: an older release wrote the log, or it was never begun.
 
+mod tail;
+
+pub(super) use tail::{ReadableEnd, TailRecords};
+
 use super::{
     disk::Disk,
     error::{DiskError, OpenError},
@@ -12,7 +16,6 @@ use super::{
     record::Cursor,
     segment::{Point, file_name},
     shape::LogMetadata,
-    tail::TailRecords,
 };
 use quorate_core::types::StorageId;
 

@@ -1,7 +1,8 @@
 //! A data directory that does not open, and what it needs from a peer to open again.
 
 use super::{
-    Storage, StorageOptions, ValueMemory, begun,
+    Storage, StorageOptions, ValueMemory,
+    begun::{self, TailRecords},
     disk::Disk,
     error::{OpenError, StorageError},
     own,
@@ -9,7 +10,6 @@ use super::{
     segment::{self, Point},
     shape::LogMetadata,
     snapshots::SnapshotStore,
-    tail::TailRecords,
     values,
 };
 use quorate_core::{

@@ -223,8 +223,9 @@ pub enum OpenError {
     /// The newest part of the log is missing.
     #[error(
         "data directory {directory}: {file}, the newest file of the log, {what}, and what was written to it is lost: {left}; this \
-         node must not vote with it: check the disk, move the directory away and replace the member, the others hold everything; \
-         only if this master is the whole cluster, `quorate wal repair --accept-loss` lets it go on without what is lost"
+         node must not vote with it: check the disk; while the other masters have a leader, a start rebuilds it, or you can \
+         replace the member; otherwise keep the directory: `quorate wal repair --accept-loss` continues without a corrupt end \
+         of that file, and in a cluster of one also without the file"
     )]
     Lost {
         /// The data directory.
@@ -239,7 +240,8 @@ pub enum OpenError {
     /// Data that was durable is damaged.
     #[error(
         "data directory {directory}: {file} is damaged at byte {offset} ({what}); this node must not vote with it: \
-         check the disk; unless a start rebuilds it from the others, move the directory away and replace the member"
+         check the disk; unless a start rebuilds it from the others, move the directory away and replace the member; \
+         if the others can no longer elect a leader, see `quorate recover --help`"
     )]
     Corrupt {
         /// The data directory.

@@ -2,7 +2,7 @@
 
 use super::{
     batch::Record,
-    begun,
+    begun::{self, TailRecords},
     choice::begin,
     disk::Disk,
     error::{DiskError, OpenError},
@@ -14,7 +14,6 @@ use super::{
     segment::{SEGMENT_HEADER_BYTES, SegmentHeader, file_name, parse_file_name, segment_other_format},
     snapshots::SnapshotStore,
     survivor::{self, SurvivorError},
-    tail::TailRecords,
     values::Listed,
 };
 use bytes::Bytes;
@@ -304,7 +303,7 @@ pub fn repair(disk: &Arc<dyn Disk>, dry_run: bool) -> Result<Vec<Torn>, OpenErro
         return Ok(recovery.torn);
     }
 
-    TailRecords { disk: &**disk, storage: identity.storage }.preserve_verdict(&recovery)?;
+    TailRecords { disk: &**disk, storage: identity.storage }.preserve_verdict(recovery.readable_end())?;
     for Torn { file, offset } in &recovery.torn {
         if *offset == 0 {
             disk.remove(file)?;
@@ -325,7 +324,7 @@ pub fn repair(disk: &Arc<dyn Disk>, dry_run: bool) -> Result<Vec<Torn>, OpenErro
 pub fn assume_torn(disk: &Arc<dyn Disk>, dry_run: bool) -> Result<bool, OpenError> {
     let (identity, recovery) = read(disk)?;
     let tail = TailRecords { disk: &**disk, storage: identity.storage };
-    let is_uncertain = tail.is_uncertain(&recovery)?;
+    let is_uncertain = tail.is_uncertain(recovery.readable_end())?;
 
     if is_uncertain && !dry_run {
         repair(disk, false)?;

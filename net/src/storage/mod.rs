@@ -19,7 +19,7 @@
 //! survives, or at most its term and vote.
 //!
 //! Corruption of durable data is found and refused, and so is the loss of a whole segment. Only after a power
-//! loss can corruption of the last batches look like a torn write: `tail.rs` says what happens then.
+//! loss can corruption of the last batches look like a torn write: `begun/tail.rs` says what happens then.
 //!
 //! No valid byte is overwritten, and no segment is written by two runs: each run begins a new segment, and repeats in it whatever no
 //! completed sync has confirmed. So a failed sync, after which a system may show bytes that are not on the disk, does no harm across a
@@ -54,7 +54,6 @@ pub mod shape;
 pub mod snapshots;
 pub mod space;
 pub mod survivor;
-mod tail;
 pub mod values;
 pub mod wal;
 

@@ -3,7 +3,7 @@
 //! The last segment is the newest one with a complete first batch. Its header names the segment before it, and so on. A
 //! segment with a successor must be intact up to the offset that the successor names. In the last segment, whatever
 //! follows the last complete batch counts as an interrupted write, unless a later batch says that it was durable, or
-//! the record in `tail.rs` does. Nothing else proves that: the sectors of one unsynced batch may reach the disk in any order.
+//! the record in `begun/tail.rs` does. Nothing else proves that: the sectors of one unsynced batch may reach the disk in any order.
 //!
 //! Segments are read in pieces of [`WAL_READ_BYTES`](quorate_core::limits::WAL_READ_BYTES), and the data of entries shares
 //! the bytes that were read.
@@ -190,6 +190,11 @@ pub struct Recovery {
 }
 
 impl Recovery {
+    pub(super) fn readable_end(&self) -> begun::ReadableEnd {
+        let is_broken = self.torn.iter().any(|torn| torn.file == file_name(self.end.sequence));
+        begun::ReadableEnd { end: self.end, durable: self.durable, is_broken }
+    }
+
     /// The same content for a log that is written anew: all of it will be written once more, into new files.
     #[must_use]
     pub fn anew(mut self) -> Self {

@@ -2,7 +2,7 @@
 
 use super::{
     batch::BatchWriter,
-    begun,
+    begun::{self, TailRecords},
     choice::begin,
     disk::{Disk, remove_if_there},
     error::{DiskError, OpenError, StorageError},
@@ -14,7 +14,6 @@ use super::{
     segment::{Checkpoint, Footer, Point, SEGMENT_HEADER_BYTES, SegmentHeader, file_name, parse_file_name},
     shape::LogMetadata,
     snapshots::SnapshotStore,
-    tail::TailRecords,
     values::{self, ValueMemory},
 };
 use quorate_core::{
@@ -127,7 +126,7 @@ impl Storage {
         let snapshots = SnapshotStore::with_values(disk, found, memory);
         let (mut recovery, choice) = begin(&snapshots, load)?;
         let tail = TailRecords { disk: &*snapshots.directory().0, storage: found.storage };
-        let is_tail_uncertain = tail.preserve_verdict(&recovery)?;
+        let is_tail_uncertain = tail.preserve_verdict(recovery.readable_end())?;
         if is_tail_uncertain {
             tail.restore_ballot(&mut recovery.content.hard_state)?;
         }

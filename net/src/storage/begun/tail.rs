@@ -13,14 +13,7 @@
 //! A vote must never be uncertain, so each new term and vote has a copy here, which is synced with its batch.
 //! The records follow the bytes that older versions read, in the same sector.
 
-use super::{
-    begun,
-    disk::Disk,
-    error::DiskError,
-    record::Cursor,
-    recovery::Recovery,
-    segment::{Point, file_name},
-};
+use crate::storage::{begun, disk::Disk, error::DiskError, record::Cursor, segment::Point};
 use quorate_core::{
     contract::HardState,
     types::{NodeId, StorageId, Term},
@@ -40,11 +33,21 @@ enum Slot {
     SyncedEnd = 192,
 }
 
+/// Where the readable part of a log ends.
+#[derive(Clone, Copy)]
+pub(crate) struct ReadableEnd {
+    pub(crate) end: Point,
+    /// The end of what a later batch has confirmed.
+    pub(crate) durable: Point,
+    /// Whether a broken batch follows.
+    pub(crate) is_broken: bool,
+}
+
 /// The records of one data directory.
 #[derive(Clone, Copy)]
-pub(super) struct TailRecords<'disk> {
-    pub(super) disk: &'disk dyn Disk,
-    pub(super) storage: StorageId,
+pub(crate) struct TailRecords<'disk> {
+    pub(crate) disk: &'disk dyn Disk,
+    pub(crate) storage: StorageId,
 }
 
 impl TailRecords<'_> {
@@ -77,7 +80,7 @@ impl TailRecords<'_> {
     }
 
     /// Starts the records of a new segment. Returns the current boot, or `None` if no records can be kept.
-    pub(super) fn begin(self, end: Point) -> Result<Option<u64>, DiskError> {
+    pub(crate) fn begin(self, end: Point) -> Result<Option<u64>, DiskError> {
         let Some(boot) = self.disk.boot_id() else { return Ok(None) };
         if begun::noted(self.disk, self.storage)?.is_none() {
             return Ok(None);
@@ -90,17 +93,17 @@ impl TailRecords<'_> {
     }
 
     /// Records that the log is durable up to `end`.
-    pub(super) fn record_end(self, boot: u64, end: Point) -> Result<(), DiskError> {
+    pub(crate) fn record_end(self, boot: u64, end: Point) -> Result<(), DiskError> {
         self.write(Slot::SyncedEnd, [boot, end.sequence, end.offset])
     }
 
     /// Copies a new term or vote. The caller syncs the file.
-    pub(super) fn record_ballot(self, ballot: HardState) -> Result<(), DiskError> {
+    pub(crate) fn record_ballot(self, ballot: HardState) -> Result<(), DiskError> {
         self.write(Slot::Ballot, [0, ballot.term.0, ballot.vote.map_or(0, |node| node.0)])
     }
 
     /// Puts back a term or a vote that the log has lost.
-    pub(super) fn restore_ballot(self, state: &mut HardState) -> Result<(), DiskError> {
+    pub(crate) fn restore_ballot(self, state: &mut HardState) -> Result<(), DiskError> {
         if let Some([_, term, vote]) = self.read(Slot::Ballot)?
             && (term, vote != 0) > (state.term.0, state.vote.is_some())
         {
@@ -111,13 +114,13 @@ impl TailRecords<'_> {
     }
 
     /// Whether a log that is readable up to `end` has lost synced data.
-    pub(super) fn proves_loss(self, end: Point) -> Result<bool, DiskError> {
+    pub(crate) fn proves_loss(self, end: Point) -> Result<bool, DiskError> {
         let synced = self.read(Slot::SyncedEnd)?;
         Ok(synced.is_some_and(|[_, sequence, offset]| sequence == end.sequence && offset > end.offset))
     }
 
     /// Lets such a log open, with an uncertain tail.
-    pub(super) fn accept_loss(self) -> Result<(), DiskError> {
+    pub(crate) fn accept_loss(self) -> Result<(), DiskError> {
         self.write(Slot::Uncertain, [0, 0, 1])?;
         self.write(Slot::SyncedEnd, [0; 3])?;
         self.disk.sync(begun::FILE)
@@ -128,18 +131,17 @@ impl TailRecords<'_> {
     }
 
     /// Whether this log may have lost acknowledged entries, now or before an earlier start.
-    pub(super) fn is_uncertain(self, log: &Recovery) -> Result<bool, DiskError> {
+    pub(crate) fn is_uncertain(self, log: ReadableEnd) -> Result<bool, DiskError> {
         let Some(boot) = self.disk.boot_id() else { return Ok(false) };
-        let is_broken = log.torn.iter().any(|torn| torn.file == file_name(log.end.sequence));
         let is_current =
             self.read(Slot::SyncedEnd)?.is_some_and(|record| record[..2] == [boot, log.end.sequence]);
 
-        Ok((is_broken && !is_current) || self.is_marked_uncertain()?)
+        Ok((log.is_broken && !is_current) || self.is_marked_uncertain()?)
     }
 
     /// Like [`is_uncertain`](Self::is_uncertain), but makes the verdict durable. Call it before a broken batch
     /// is cut off, because that removes the evidence.
-    pub(super) fn preserve_verdict(self, log: &Recovery) -> Result<bool, DiskError> {
+    pub(crate) fn preserve_verdict(self, log: ReadableEnd) -> Result<bool, DiskError> {
         if !self.is_uncertain(log)? {
             return Ok(false);
         }
@@ -156,7 +158,7 @@ impl TailRecords<'_> {
     }
 
     /// Ends the uncertainty.
-    pub(super) fn trust(self) -> Result<(), DiskError> {
+    pub(crate) fn trust(self) -> Result<(), DiskError> {
         if self.is_marked_uncertain()? {
             self.write(Slot::Uncertain, [0; 3])?;
             self.disk.sync(begun::FILE)?;

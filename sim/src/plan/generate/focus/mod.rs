@@ -137,11 +137,11 @@ pub(super) fn of_meetings(seed: u64) -> Option<&'static Focus> {
     }
 }
 
-/// Three seeds of a hundred have slow disks or distant masters.
+/// Six seeds of 300 have slow disks or distant masters. They replace mixed plans without rare faults.
 pub(super) fn of_hardware(seed: u64) -> Option<&'static Focus> {
     const SLOW: Focus = focus(THREE_OR_FIVE, &[hardware::slow]);
 
-    matches!(seed % 100, 26 | 56 | 62).then_some(&SLOW)
+    matches!(seed % 300, 156 | 160 | 162 | 164 | 180 | 190).then_some(&SLOW)
 }
 
 /// The subject of a seed on the stack level: twelve seeds of a hundred have one.

@@ -35,7 +35,7 @@ use quorate_proto::v1::{self as pb, envelope::Body};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The end of every alarm about two histories, by which `doctor` recognizes them.
-pub const HISTORIES_RUNBOOK: &str = "see \"Two histories\" in docs/recovery.md";
+pub const HISTORIES_RUNBOOK: &str = "see \"Two histories\" in docs/operations/recovery.md";
 
 /// Whether a data directory takes part in the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

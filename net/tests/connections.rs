@@ -1,4 +1,4 @@
-//! Clients that keep connections open without using them, which is known to have broken other systems. docs/regressions.md names them.
+//! Clients that keep connections open without using them, which is known to have broken other systems. docs/internals/regressions.md names them.
 #![cfg(not(madsim))]
 #![allow(missing_docs, clippy::unwrap_used)]
 

@@ -28,7 +28,7 @@ pub(super) fn tour(page: &str, says: &[&str]) {
 #[test]
 fn the_commands_of_the_page_of_collections_work_as_they_stand_there() {
     tour(
-        "docs/collections.md",
+        "docs/guides/collections.md",
         &[
             "photos is created",
             "id:int64:key",
@@ -48,7 +48,7 @@ fn the_commands_of_the_page_of_collections_work_as_they_stand_there() {
 #[test]
 fn the_commands_of_the_page_of_configuration_work_as_they_stand_there() {
     tour(
-        "docs/configuration.md",
+        "docs/guides/shared-configuration.md",
         &[
             "3 changed",
             "/proxy/timeout keeps the value",

@@ -6,7 +6,7 @@ use quorate_tests::{Cluster, Options, binary};
 #[test]
 fn the_commands_of_the_page_of_keys_work_as_they_stand_there() {
     tour(
-        "docs/keys.md",
+        "docs/guides/keys.md",
         &[
             "revision 2\nrevision 3\n",
             "green\n3 put app/color blue\n3 put app/size 7\n",

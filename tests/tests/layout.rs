@@ -298,13 +298,17 @@ fn quoted(page: &str) -> Vec<&str> {
 
 #[test]
 fn every_test_that_the_page_of_regressions_names_exists() {
-    let page = fs::read_to_string(root().join("docs/regressions.md")).expect("the page can be read");
+    let page =
+        fs::read_to_string(root().join("docs/internals/regressions.md")).expect("the page can be read");
     let all: Vec<String> =
         FOLDERS.iter().flat_map(|folder| sources(&root().join(folder))).map(|path| code(&path)).collect();
     let (mut files, mut tests) = (0, 0);
     for name in quoted(&page) {
         if name.ends_with(".txt") {
-            assert!(root().join(name).is_file(), "docs/regressions.md names {name}, which is no file");
+            assert!(
+                root().join(name).is_file(),
+                "docs/internals/regressions.md names {name}, which is no file"
+            );
             files += 1;
         } else if name.starts_with("test_") {
             let folders = ["security", "etcd"].map(|folder| root().join("tests/python").join(folder));
@@ -320,7 +324,7 @@ fn every_test_that_the_page_of_regressions_names_exists() {
                 code.split_once(&function)
                     .is_some_and(|(before, _)| before.lines().rev().take(3).any(|line| line.contains("test")))
             };
-            assert!(all.iter().any(tested), "docs/regressions.md names {name}, which is no test");
+            assert!(all.iter().any(tested), "docs/internals/regressions.md names {name}, which is no test");
             tests += 1;
         }
     }
@@ -329,7 +333,7 @@ fn every_test_that_the_page_of_regressions_names_exists() {
         fs::read_dir(root().join("core/raft/tests/scenarios/data/peers")).expect("the stories are there");
     for story in stories {
         let name = story.expect("a folder can be read").file_name().to_string_lossy().into_owned();
-        assert!(page.contains(&name), "docs/regressions.md does not name {name}");
+        assert!(page.contains(&name), "docs/internals/regressions.md does not name {name}");
     }
 }
 
@@ -353,7 +357,7 @@ fn rules_in(file: &str, opening: &str) -> Vec<(String, String)> {
 
 #[test]
 fn the_page_of_rules_names_each_of_them() {
-    let page = fs::read_to_string(root().join("docs/invariants.md")).expect("the page can be read");
+    let page = fs::read_to_string(root().join("docs/internals/invariants.md")).expect("the page can be read");
     let mut named = Vec::new();
     for line in page.lines() {
         let cells: Vec<&str> = line.split('|').map(|cell| cell.trim().trim_matches('`')).collect();
@@ -361,9 +365,9 @@ fn the_page_of_rules_names_each_of_them() {
         let Ok(source) = fs::read_to_string(root().join("sim/src").join(file)) else { continue };
         assert!(
             source.contains(&format!("Rule::{rule}")),
-            "docs/invariants.md: {file} does not check {rule}"
+            "docs/internals/invariants.md: {file} does not check {rule}"
         );
-        assert!(holds.ends_with('.'), "docs/invariants.md: {rule} has no sentence");
+        assert!(holds.ends_with('.'), "docs/internals/invariants.md: {rule} has no sentence");
         named.push((code.to_owned(), rule.to_owned()));
     }
     let rules = rules();
@@ -371,11 +375,11 @@ fn the_page_of_rules_names_each_of_them() {
     let wrong = rules.iter().zip(&named).find(|(rule, named)| rule != named);
     assert_eq!(
         wrong, None,
-        "docs/invariants.md has a row for each rule of sim/src/oracle/mod.rs, in its order"
+        "docs/internals/invariants.md has a row for each rule of sim/src/oracle/mod.rs, in its order"
     );
     assert_eq!(
         rules.len(),
         named.len(),
-        "the last rules of sim/src/oracle/mod.rs have no row in docs/invariants.md"
+        "the last rules of sim/src/oracle/mod.rs have no row in docs/internals/invariants.md"
     );
 }

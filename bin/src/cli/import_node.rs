@@ -83,7 +83,7 @@ impl NodeArgs {
             && self.cluster.is_none()
         {
             return Err(wrong("cluster_mode is k8s, so the file does not name the members".to_owned())
-                .with_next("use kubernetes.pod, as docs/kubernetes.md shows; or give --cluster"));
+                .with_next("use kubernetes.pod, as docs/operations/kubernetes.md shows; or give --cluster"));
         }
 
         let list = self.cluster.as_ref().or(node.cluster_config_path.as_ref());

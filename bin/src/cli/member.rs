@@ -205,7 +205,7 @@ impl MemberCommand {
     }
 }
 
-/// What the operator has to do after a change, as in `docs/operations.md`.
+/// What the operator has to do after a change, as in `docs/operations/maintenance.md`.
 fn next(change: &Change, endpoints: &str, has_tls: bool) -> Option<String> {
     let tls = if has_tls { " --tls-ca ca.pem --tls-cert master.pem --tls-key master-key.pem" } else { "" };
     let begin = |id: u64| {

@@ -154,7 +154,7 @@ mod tests {
     /// The help for `endpoints` of an executor, whose flag is common to all commands.
     const MASTERS: &str = "Client addresses of the masters, by commas [default: 127.0.0.1:7701]";
 
-    /// The text of `docs/settings.md`, made from the keys.
+    /// The text of `docs/reference/settings.md`, made from the keys.
     fn page() -> String {
         let mut page = include_str!("settings.head.md").to_owned();
         let roles = [(ServerRole::COMMAND, ServerRole::KEYS), (AgentRole::COMMAND, AgentRole::KEYS)];
@@ -181,14 +181,14 @@ mod tests {
 
     #[test]
     fn the_page_of_settings_names_all_of_them() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/settings.md");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/settings.md");
         if std::env::var_os("QUORATE_WRITE_DOCS").is_some() {
             std::fs::write(path, page()).unwrap();
         }
         let kept = std::fs::read_to_string(path).unwrap();
         assert!(
             kept == page(),
-            "docs/settings.md is not what the keys say: run this test with QUORATE_WRITE_DOCS=1"
+            "docs/reference/settings.md is not what the keys say: run this test with QUORATE_WRITE_DOCS=1"
         );
     }
 

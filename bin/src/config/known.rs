@@ -99,7 +99,7 @@ impl Known {
                  none of these",
                 self.cluster
             ))
-            .with_next("if the masters have moved to new addresses, see \"All addresses have changed\" in docs/recovery.md; otherwise choose another directory, or leave `members` as they were at the first start"));
+            .with_next("if the masters have moved to new addresses, see \"All addresses have changed\" in docs/operations/recovery.md; otherwise choose another directory, or leave `members` as they were at the first start"));
         }
 
         Ok((*members != self.members).then(|| {

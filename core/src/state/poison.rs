@@ -27,7 +27,7 @@ pub(crate) fn naming_panics<T>(entry: &Entry, apply: impl FnOnce() -> T) -> T {
         let text = text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("no message");
         panic!(
             "applying entry {index} ({kind}) panicked: {text}; this is a bug: if every master crashes at this entry, \
-             `quorate recover --before {index}` drops it; see \"A poison entry\" in docs/recovery.md",
+             `quorate recover --before {index}` drops it; see \"A poison entry\" in docs/operations/recovery.md",
             index = entry.index,
             kind = command_kind(entry),
         )

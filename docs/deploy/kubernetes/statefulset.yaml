@@ -1,4 +1,4 @@
-# The masters. docs/kubernetes.md says how to make the image and the Secret `quorate-tls`.
+# The masters. docs/operations/kubernetes.md says how to make the image and the Secret `quorate-tls`.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:

@@ -1,4 +1,4 @@
-# Alert rules for Prometheus. Each cluster is one job, whose name begins with "quorate". See docs/monitoring.md.
+# Alert rules for Prometheus. Each cluster is one job, whose name begins with "quorate". See docs/operations/monitoring.md.
 groups:
   - name: quorate-availability
     rules:
@@ -19,7 +19,7 @@ groups:
           summary: "{{ $labels.instance }} does not answer."
           description: >-
             Read the end of its log, and start it. Restart no other master meanwhile. If its data is gone, see "A lost disk" in
-            docs/recovery.md.
+            docs/operations/recovery.md.
 
       - alert: QuorateNoMajority
         expr: >-
@@ -31,7 +31,7 @@ groups:
           summary: "No majority of the voters of {{ $labels.job }} answers."
           description: >-
             Writes fail, and executors end their tasks. Start the missing masters. Only if they are gone for good, see "A majority
-            is lost" in docs/recovery.md.
+            is lost" in docs/operations/recovery.md.
 
       - alert: QuorateNoLeader
         expr: etcd_server_has_leader{job=~"quorate.*"} == 0
@@ -61,7 +61,7 @@ groups:
           summary: "{{ $labels.job }} had more than four leaders in 15 minutes."
           description: >-
             Unless masters are being restarted, look at the times of syncs and round trips on the dashboard. See "A slow disk" in
-            docs/recovery.md.
+            docs/operations/recovery.md.
 
       - alert: QuorateFollowerBehind
         expr: quorate_follower_lag_entries{job=~"quorate.*"} > 10000
@@ -70,7 +70,7 @@ groups:
         annotations:
           summary: "Member {{ $labels.node }} of {{ $labels.job }} lacks {{ $value }} entries."
           description: >-
-            Check its disk and its network. See "A follower far behind" in docs/recovery.md.
+            Check its disk and its network. See "A follower far behind" in docs/operations/recovery.md.
 
       - alert: QuorateRequestsFail
         expr: rate(etcd_server_proposals_failed_total{job=~"quorate.*"}[5m]) / rate(quorate_requests_total{job=~"quorate.*"}[5m]) > 0.05
@@ -91,7 +91,7 @@ groups:
           summary: "The state of a master of {{ $labels.job }} differs from that of the majority."
           description: >-
             `quorate alarm list` names it. Keep a copy of its directory, then replace it. See "Masters whose states differ" in
-            docs/recovery.md.
+            docs/operations/recovery.md.
 
       - alert: QuorateNotServing
         expr: quorate_serving{job=~"quorate.*"} == 0
@@ -100,7 +100,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} runs, and serves nothing."
           description: >-
-            Its log says why. If it was removed, stop it. Otherwise see "Masters whose states differ" in docs/recovery.md.
+            Its log says why. If it was removed, stop it. Otherwise see "Masters whose states differ" in docs/operations/recovery.md.
 
       - alert: QuorateOutOfSpace
         expr: max by (job) (quorate_alarms{job=~"quorate.*", kind="space"}) > 0
@@ -110,7 +110,7 @@ groups:
           summary: "A master of {{ $labels.job }} is out of disk space."
           description: >-
             `quorate alarm list` names it. Free or enlarge its disk: writes are refused when no majority has space. See "Disk space"
-            in docs/recovery.md.
+            in docs/operations/recovery.md.
 
       - alert: QuorateDiskNearlyFull
         expr: >-
@@ -121,7 +121,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has less than 2 GiB free, or uses over 80 % of its disk quota."
           description: >-
-            Enlarge the disk or the quota, or delete keys and ended jobs. See "Disk space" in docs/recovery.md.
+            Enlarge the disk or the quota, or delete keys and ended jobs. See "Disk space" in docs/operations/recovery.md.
 
       - alert: QuorateKeyQuotaReached
         expr: max by (job) (quorate_alarms{job=~"quorate.*", kind="quota"}) > 0
@@ -148,7 +148,7 @@ groups:
           summary: "One sync in 100 at {{ $labels.instance }} takes over 250 ms."
           description: >-
             Find what else uses the disk. Keep the master from leading with `quorate member set-priority`. See "A slow disk" in
-            docs/recovery.md.
+            docs/operations/recovery.md.
 
       - alert: QuorateFileDamaged
         expr: quorate_damaged_files_total{job=~"quorate.*"} > 0
@@ -157,7 +157,7 @@ groups:
           summary: "{{ $labels.instance }} has found damage in its files."
           description: >-
             Its log names them, and it repairs them from memory. Check the disk. The alert ends when the master restarts. See
-            "Damage found while it runs" in docs/recovery.md.
+            "Damage found while it runs" in docs/operations/recovery.md.
 
   - name: quorate-jobs
     rules:
@@ -267,7 +267,7 @@ groups:
           summary: "An error has paused a migration of {{ $labels.job }}."
           description: >-
             `quorate task status` and `quorate relay status` show it. Mend it before the source deletes its binary log. See
-            "When a task pauses" in docs/databases.md.
+            "When a task pauses" in docs/guides/databases.md.
 
       - alert: QuorateMigrationBehind
         expr: max by (job) (quorate_migration_lag_seconds{job=~"quorate.*"}) > 600
@@ -336,4 +336,4 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} uses over 80 % of its open files, or of its connections for clients."
           description: >-
-            Look for a client that leaks connections, or raise the limit. See "Open files" in docs/operations.md.
+            Look for a client that leaks connections, or raise the limit. See "Open files" in docs/operations/maintenance.md.

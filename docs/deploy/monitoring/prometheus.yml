@@ -1,4 +1,4 @@
-# Scrapes the client ports, as a user without any role. See docs/monitoring.md.
+# Scrapes the client ports, as a user without any role. See docs/operations/monitoring.md.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s

@@ -33,7 +33,7 @@ const JSON_GROWTH: usize = 16;
 /// An event is its type and a block with its body. A value is its column's type, a block with the column's metadata, and its bytes.
 ///
 /// # Panics
-/// When a line or a value does not have the form in `docs/sources.md`, when reading on from a checkpoint gives other records, or
+/// When a line or a value does not have the form in `docs/guides/data-migration.md`, when reading on from a checkpoint gives other records, or
 /// when a transaction that cannot be copied cannot be skipped.
 pub fn run(bytes: &[u8]) {
     let mut choices = Choices::new(bytes);

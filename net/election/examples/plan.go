@@ -1,4 +1,4 @@
-// The ten lines of docs/election.md, with etcd's own client.
+// The ten lines of docs/guides/election.md, with etcd's own client.
 //
 //	go run plan.go 127.0.0.1:2379 10.0.0.7:80
 package main

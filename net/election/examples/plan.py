@@ -1,4 +1,4 @@
-"""The ten lines of docs/election.md, with nothing but Python's own library.
+"""The ten lines of docs/guides/election.md, with nothing but Python's own library.
 
 Usage: python3 plan.py 127.0.0.1:2379 10.0.0.7:80
 """

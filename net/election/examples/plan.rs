@@ -1,4 +1,4 @@
-//! The ten lines of `docs/election.md`: leads once, and writes until it has to stop.
+//! The ten lines of `docs/guides/election.md`: leads once, and writes until it has to stop.
 //!
 //! `cargo run -p quorate-election --example plan -- 127.0.0.1:2379 10.0.0.7:80`
 

@@ -1,4 +1,4 @@
-"""A client of Quorate, over the JSON that every master serves. docs/python.md is its manual."""
+"""A client of Quorate, over the JSON that every master serves. docs/reference/python.md is its manual."""
 
 from .client import Client, Patience
 from .errors import Code, Error, LeaseLost, Refused, Unavailable

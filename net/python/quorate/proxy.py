@@ -1,4 +1,4 @@
-"""A participant that writes rows, and whose tick follows the three rules of docs/ticks.md."""
+"""A participant that writes rows, and whose tick follows the three rules of docs/guides/ticks.md."""
 
 import contextlib
 import threading

@@ -1,4 +1,4 @@
-//! Custom job types: one program that is both the JobMaster of a job and each of its workers. See `docs/job-types.md`.
+//! Custom job types: one program that is both the JobMaster of a job and each of its workers. See `docs/guides/job-types.md`.
 //!
 //! A JobMaster or a job worker may be restarted at any time, on any executor. The job workers and the metastore outlive a
 //! JobMaster, so a restarted JobMaster simply plans again.

@@ -1,5 +1,5 @@
 //! Simulates a migration between two model databases. It runs `quorate_migration` as the worker does, on one thread and from a
-//! seed, and compares the target with the source's past after each commit. docs/invariants.md lists the rules, MG1 to MG10.
+//! seed, and compares the target with the source's past after each commit. docs/internals/invariants.md lists the rules, MG1 to MG10.
 //!
 //! `MIGRATION_SEEDS=7..8 cargo test -p quorate-migration-sim` runs other seeds.
 

@@ -1,5 +1,5 @@
 //! Rules that must hold after every step. An oracle checks what is really on disks, in messages, in the committed log, and
-//! what really runs, not what a master believes. `docs/invariants.md` describes each rule.
+//! what really runs, not what a master believes. `docs/internals/invariants.md` describes each rule.
 //!
 //! [`Rule`] is released, so a new rule is a line of [`AddedRule`], and a call of [`Ledger::hold_added`].
 

@@ -1,4 +1,4 @@
-"""The library: its example service under faults, and the programs of docs/election.md."""
+"""The library: its example service under faults, and the programs of docs/guides/election.md."""
 
 import base64
 import json
@@ -85,7 +85,7 @@ def test_an_embedded_leader_follows_that_of_etcd() -> None:
 
 
 def test_the_programs_of_the_page_exclude_each_other_and_are_fenced() -> None:
-    page = (ROOT / "docs/election.md").read_text()
+    page = (ROOT / "docs/guides/election.md").read_text()
     for language, end in (("rust", "rs"), ("go", "go"), ("python", "py")):
         lines = re.findall(f"```{language}\n(.*?)```", page, re.DOTALL)[0]
         source = (SOURCES / f"plan.{end}").read_text()

@@ -1,4 +1,4 @@
-"""The manifests of docs/deploy/kubernetes on Kubernetes' real API server and controllers, used as docs/kubernetes.md says."""
+"""The manifests of docs/deploy/kubernetes on Kubernetes' real API server and controllers, used as docs/operations/kubernetes.md says."""
 
 import json
 import pathlib

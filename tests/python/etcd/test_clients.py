@@ -1,4 +1,4 @@
-"""Runs etcd's real clients against Quorate, and holds the table of docs/compatibility.md against what they did."""
+"""Runs etcd's real clients against Quorate, and holds the table of docs/reference/etcd-compatibility.md against what they did."""
 
 import os
 import pathlib
@@ -15,7 +15,7 @@ from cluster import EtcdCluster
 from members import READY, Row, Running, run
 from programs import DOCS, PROGRAM, TOOLS
 
-PAGE = DOCS / "compatibility.md"
+PAGE = DOCS / "reference/etcd-compatibility.md"
 HEAD = "| client | version | calls | passed | refused, and why |\n|---|---|---|---|---|\n"
 
 

@@ -23,7 +23,7 @@ PATIENT = ("--election-timeout", "1000")
 
 
 class Row(NamedTuple):
-    """Of the table in docs/compatibility.md."""
+    """Of the table in docs/reference/etcd-compatibility.md."""
 
     client: str
     version: str

@@ -1,4 +1,4 @@
-"""Runs the examples of docs/http.md in one shell, and compares what each prints with the page."""
+"""Runs the examples of docs/reference/http.md in one shell, and compares what each prints with the page."""
 
 import os
 import pathlib
@@ -11,7 +11,7 @@ from programs import DOCS
 
 
 def suite(program: pathlib.Path, tools: pathlib.Path) -> Iterator[str]:
-    blocks = re.findall(r"```console\n(.*?)```", (DOCS / "http.md").read_text(), re.DOTALL)
+    blocks = re.findall(r"```console\n(.*?)```", (DOCS / "reference/http.md").read_text(), re.DOTALL)
     examples = [example.split("\n", 1) for example in re.split(r"(?m)^\$ ", "".join(blocks))[1:]]
     assert examples
     with secured(program, 1) as cluster:

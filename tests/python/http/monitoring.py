@@ -125,13 +125,13 @@ def figures_are_true(cluster: Secured, prometheus: Prometheus) -> None:
 
 
 def families_are_described(prometheus: Prometheus) -> int:
-    families, page = prometheus.get("metadata"), (DOCS / "monitoring.md").read_text()
+    families, page = prometheus.get("metadata"), (DOCS / "operations/monitoring.md").read_text()
     for name in prometheus.get("label/__name__/values"):
         if not re.match("up$|scrape_|ALERTS", name):
             (family,) = families.get(name) or families[re.sub("_(total|bucket|sum|count)$", "", name)]
             assert family["help"].strip(".") and family["type"] != "unknown", name
     unknown = {name for name in re.findall(METRIC, page) if name not in families and name.removesuffix("_total") not in families}
-    assert not unknown, f"docs/monitoring.md names {unknown}"
+    assert not unknown, f"docs/operations/monitoring.md names {unknown}"
     return len(families)
 
 

@@ -33,7 +33,7 @@ NOT_RANDOM = {
     "requests/exchange": "it carries every other request, the last two among them",
 }
 NEVER_DONE = {
-    "jobs/logs": "it needs an agent; an example of docs/http.md calls it",
+    "jobs/logs": "it needs an agent; an example of docs/reference/http.md calls it",
     "job-control/read-output": "it needs an agent; the stage jobs reads output",
     "/v2/sources/skip": "it needs a worker that has paused; the stage sources skips",
     "/v2/logins/log-out": "it needs a token; the stage dashboard logs out",

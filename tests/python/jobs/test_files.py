@@ -10,7 +10,7 @@ from programs import PROGRAM, ROOT
 
 
 def test_the_tour_prints_what_its_page_shows() -> None:
-    printed = tour((ROOT / "docs/jobs.md").read_text())
+    printed = tour((ROOT / "docs/getting-started/jobs.md").read_text())
     has(printed, "rolling to version 1", " 02:30:00 CE", "job nightly is deleted")
     assert "hunter2" not in printed
 
@@ -92,6 +92,6 @@ def test_the_first_steps_of_the_readme_work_and_leave_room_for_the_tour() -> Non
     steps = (ROOT / "README.md").read_text().partition("\n## First steps")[2].partition("\n## ")[0]
     # The watch of etcdctl never ends.
     steps = re.sub(r"(?m)^etcdctl .*\n", "", steps)
-    first_apply = (ROOT / "docs/jobs.md").read_text().partition("\n## A proxy")[0]
+    first_apply = (ROOT / "docs/getting-started/jobs.md").read_text().partition("\n## A proxy")[0]
 
     has(tour(steps + first_apply), "all tasks are restarted", "job files is deleted", "job web is created")

@@ -45,7 +45,9 @@ def course(report, name="web"):
     return [service(report, name)[key] for key in ("before", "fewest", "after")]
 
 
-@pytest.mark.parametrize(("page", "heading"), [("README.md", "## Try your failures"), ("docs/simulate.md", None)])
+@pytest.mark.parametrize(
+    ("page", "heading"), [("README.md", "## Try your failures"), ("docs/guides/failure-testing.md", None)]
+)
 def test_the_manual_shows_what_the_commands_print(page, heading, tmp_path):
     text = (ROOT / page).read_text()
     text = text.partition(heading)[2].partition("\n## ")[0] if heading else text
@@ -59,7 +61,7 @@ def test_the_manual_shows_what_the_commands_print(page, heading, tmp_path):
 
 
 def test_the_files_of_the_manual_are_taken():
-    fleet, story = re.findall(r"```toml\n(.*?)```", (ROOT / "docs/simulate.md").read_text(), re.DOTALL)
+    fleet, story = re.findall(r"```toml\n(.*?)```", (ROOT / "docs/guides/failure-testing.md").read_text(), re.DOTALL)
 
     assert course(simulate("jobs", "--fleet", file("small.toml", fleet)), "cart") == [2, 2, 2]
     assert [it["met"] for it in simulate(*SHOP, "--story", file("story.toml", story))["expectations"]] == [True, True]

@@ -1,5 +1,5 @@
 """Installs the Debian package into a folder, and runs it as its units say: first with the settings that it brings, then with TLS and
-logins as docs/install.md sets them up.
+logins as docs/getting-started/install.md sets them up.
 """
 
 import os
@@ -67,8 +67,8 @@ def unit(root, name):
 
 
 def manual(pattern):
-    """The commands of docs/install.md that match."""
-    lines = [line.split("#")[0] for line in (DOCS / "install.md").read_text().splitlines() if re.match(pattern, line)]
+    """The commands of docs/getting-started/install.md that match."""
+    lines = [line.split("#")[0] for line in (DOCS / "getting-started/install.md").read_text().splitlines() if re.match(pattern, line)]
     assert lines, pattern
     return lines
 

@@ -1,7 +1,7 @@
 """Measures Quorate and each etcd in turns, with one load over all three members, and prints medians and their ratios.
 
 The part `tasks` does the same beside Nomad.
-`cargo xtask compare` runs it. docs/performance.md says how each figure is measured.
+`cargo xtask compare` runs it. docs/reference/performance.md says how each figure is measured.
 """
 
 import argparse

@@ -1,6 +1,6 @@
 """Counts what a request costs the leader and a follower, and fails if a count is above its ceiling.
 
-`cargo xtask counts` runs it. docs/performance.md says how each figure is measured.
+`cargo xtask counts` runs it. docs/reference/performance.md says how each figure is measured.
 """
 
 import argparse

@@ -1,4 +1,4 @@
-"""Measures a cluster on this machine, and writes the figures between the two markers of docs/performance.md.
+"""Measures a cluster on this machine, and writes the figures between the two markers of docs/reference/performance.md.
 
 `cargo xtask performance` builds the programs and runs this in a network of its own. To run it directly:
 
@@ -30,7 +30,7 @@ from fixture import Secured
 from members import run, wait_until
 from programs import DOCS, PROGRAM, ROOT, SIMULATOR, TARGET, TOOLS
 
-PAGE = DOCS / "performance.md"
+PAGE = DOCS / "reference/performance.md"
 BEGIN = "<!-- begin of the measured figures -->"
 END = "<!-- end of the measured figures -->"
 ETCD = TOOLS / "etcd/usr/bin/etcd"

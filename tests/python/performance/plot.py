@@ -1,4 +1,4 @@
-"""Draws docs/performance.svg from the tables of docs/performance.md, so that the picture has no figure of its own."""
+"""Draws docs/reference/performance.svg from the tables of docs/reference/performance.md, so that the picture has no figure of its own."""
 
 import pathlib
 from xml.sax.saxutils import escape
@@ -28,7 +28,7 @@ LINE = 17
 
 def figures(row: str) -> dict[str, float]:
     """The first two figures of a row, by the heads of their columns."""
-    for table in (DOCS / "performance.md").read_text().split("\n\n"):
+    for table in (DOCS / "reference/performance.md").read_text().split("\n\n"):
         head, *lines = ([cell.strip() for cell in line.split("|")[1:4]] for line in table.splitlines())
         for cells in lines:
             if cells[:1] == [row]:
@@ -60,7 +60,7 @@ def main() -> None:
 
     frame = f'xmlns="http://www.w3.org/2000/svg" width="{WIDTH}" height="{y}" font-family="sans-serif" font-size="13"'
     lines = [f"<svg {frame}>", '<rect width="100%" height="100%" fill="white"/>', *shapes, "</svg>\n"]
-    (DOCS / "performance.svg").write_text("\n".join(lines))
+    (DOCS / "reference/performance.svg").write_text("\n".join(lines))
 
 
 if __name__ == "__main__":

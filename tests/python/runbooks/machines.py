@@ -1,4 +1,4 @@
-"""The cluster of docs/install.md: its files, addresses, certificates and logins, with a folder for each machine."""
+"""The cluster of docs/getting-started/install.md: its files, addresses, certificates and logins, with a folder for each machine."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from cluster import Cluster
 from members import SOON, Running, run, wait_until
 from programs import DOCS, PROGRAM
 
-INSTALL = (DOCS / "install.md").read_text()
+INSTALL = (DOCS / "getting-started/install.md").read_text()
 PAGES = " ".join(" ".join((DOCS / f"{page}.md").read_text().split()) for page in ("operations", "recovery", "security"))
 SERVER, AGENT = re.findall(r"```toml\n(.*?)```", INSTALL, re.DOTALL)
 # The machines of the page, and three more. The tests have a network of their own, in which these are on loopback.

@@ -1,4 +1,4 @@
-"""The section "Two histories" of docs/recovery.md, under `quorate etcd`."""
+"""The section "Two histories" of docs/operations/recovery.md, under `quorate etcd`."""
 
 from cluster import EtcdCluster
 from members import PATIENT, READY, SOON, b64, wait_until

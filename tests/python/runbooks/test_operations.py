@@ -1,4 +1,4 @@
-"""The runbooks of docs/operations.md."""
+"""The runbooks of docs/operations/maintenance.md."""
 
 import shutil
 

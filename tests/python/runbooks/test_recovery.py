@@ -1,4 +1,4 @@
-"""The runbooks of docs/recovery.md."""
+"""The runbooks of docs/operations/recovery.md."""
 
 import shutil
 

@@ -1,4 +1,4 @@
-"""The runbooks of docs/security.md."""
+"""The runbooks of docs/operations/security.md."""
 
 import contextlib
 import http.client

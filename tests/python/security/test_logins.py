@@ -16,7 +16,7 @@ from fixture import PASSWORD, Https, Secured, basic, refused
 from members import SOON, Running, b64, run, wait_until
 from programs import DOCS, PROGRAM, SIMULATOR, TOOLS, TRACING
 
-PAGE = DOCS / "security.md"
+PAGE = DOCS / "operations/security.md"
 GET = ("/v3/kv/range", {"key": b64("ann")})
 
 

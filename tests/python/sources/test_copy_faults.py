@@ -30,7 +30,7 @@ def test_the_tour_prints_what_its_page_shows(kind, monkeypatch):
         client.write_text(f'#!/bin/sh\nexec {shlex.join(map(str, source.client))} --no-defaults "$@"\n')
         client.chmod(0o755)
         monkeypatch.setenv("PATH", f"{os.getcwd()}:{os.environ['PATH']}")
-        tour((ROOT / "docs/databases.md").read_text().partition("\n## The task")[0], seconds=600)
+        tour((ROOT / "docs/guides/databases.md").read_text().partition("\n## The task")[0], seconds=600)
 
         for db in source, target:
             db("SET GLOBAL group_concat_max_len = 1 << 30")

@@ -214,4 +214,4 @@ def test_the_demo_keeps_its_promises() -> None:
 
 
 def test_the_tour_prints_what_its_page_shows() -> None:
-    tour((ROOT / "docs/sources.md").read_text())
+    tour((ROOT / "docs/guides/data-migration.md").read_text())

@@ -41,7 +41,7 @@ Environment:
   SIM_STACK_SEEDS  seeds of the stage sim-stack, behind the 100 of its tests  [default: 20]
   ETCD_RELEASES    folders with the programs of more versions of etcd, by colons, for the stage etcd
   ETCD_SEEDS       random logs of each version of etcd that are replayed there  [default: 1]
-  ETCD_TABLE       --write renews the table of docs/compatibility.md
+  ETCD_TABLE       --write renews the table of docs/reference/etcd-compatibility.md
 
 Examples:
   cargo xtask quick

@@ -143,7 +143,7 @@ pub(crate) static STAGES: [Stage; 45] = [
 
     Stage { tier: None, about: "all end-to-end tests, those of `unit` and of `system`",
         step: Step { name: "e2e", load: Crowds, needs: SYSTEM, after: &[&TESTS, &SHIPPED, &NEXT], action: Filtered(suites::e2e) } },
-    Stage { tier: None, about: "measures this machine, which should be idle, and writes the figures of docs/performance.md",
+    Stage { tier: None, about: "measures this machine, which should be idle, and writes the figures of docs/reference/performance.md",
         step: Step { name: "performance", load: Crowds, needs: ALONE, after: &[&RELEASE, &SIMULATOR, &PYTHON, &ETCD], action: Filtered(suites::performance) } },
     Stage { tier: None, about: "measures Quorate in turns with etcd and Nomad, and a store that is larger than memory",
         step: Step { name: "compare", load: Crowds, needs: &[Need::Namespaces, IP, STRACE], after: &[&RELEASE, &PYTHON, &ETCD, &NOMAD], action: Filtered(suites::compare) } },

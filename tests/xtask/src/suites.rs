@@ -78,9 +78,9 @@ pub(crate) fn cgroups() -> Outcome {
     words(root().join("tests/cgroups"), "").arg(target("release/quorate")).check("the limits of tasks")
 }
 
-/// Writes the figures of `docs/performance.md`.
+/// Writes the figures of `docs/reference/performance.md`.
 pub(crate) fn performance(options: &[String]) -> Outcome {
-    measurement("page.py", options).check("the figures of docs/performance.md")
+    measurement("page.py", options).check("the figures of docs/reference/performance.md")
 }
 
 pub(crate) fn counts(options: &[String]) -> Outcome {

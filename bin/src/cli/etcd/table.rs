@@ -1,4 +1,4 @@
-//! What becomes of each of etcd's settings here. `docs/etcd-flags.md` is made from these lists.
+//! What becomes of each of etcd's settings here. `docs/reference/etcd-flags.md` is made from these lists.
 
 #[cfg(test)]
 mod tests;

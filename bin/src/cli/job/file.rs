@@ -1,4 +1,4 @@
-//! Reads jobs from files. `docs/job-files.md` lists the keys, and `lines.rs` writes them.
+//! Reads jobs from files. `docs/reference/job-files.md` lists the keys, and `lines.rs` writes them.
 
 use super::selector;
 use crate::{

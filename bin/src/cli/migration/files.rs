@@ -1,4 +1,4 @@
-//! Sources and tasks in files. `docs/sources.md` lists the keys; those of a source, and of a task into a database, are DM's.
+//! Sources and tasks in files. `docs/guides/data-migration.md` lists the keys; those of a source, and of a task into a database, are DM's.
 
 use super::dm;
 use crate::{

@@ -1,4 +1,4 @@
-//! Reads the file of a fleet. `docs/simulate.md` lists the keys.
+//! Reads the file of a fleet. `docs/guides/failure-testing.md` lists the keys.
 
 use super::{
     files::{self, place},

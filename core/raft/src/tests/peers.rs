@@ -1,4 +1,4 @@
-//! Bugs that other systems had, as tests of one node. docs/regressions.md lists them all.
+//! Bugs that other systems had, as tests of one node. docs/internals/regressions.md lists them all.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! Bugs that other systems had, as tests of small clusters. docs/regressions.md lists them all.
+//! Bugs that other systems had, as tests of small clusters. docs/internals/regressions.md lists them all.
 
 use super::*;
 use crate::types::LeaseId;

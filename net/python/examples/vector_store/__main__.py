@@ -1,4 +1,4 @@
-"""A small vector store on Quorate. This runs one of its processes; docs/python.md shows how they work together."""
+"""A small vector store on Quorate. This runs one of its processes; docs/reference/python.md shows how they work together."""
 
 import argparse
 import logging

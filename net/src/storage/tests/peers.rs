@@ -1,4 +1,4 @@
-//! Failures that are known from other systems, replayed on a disk. docs/regressions.md names them all.
+//! Failures that are known from other systems, replayed on a disk. docs/internals/regressions.md names them all.
 
 use super::*;
 use crate::storage::{Disk, segment::parse_file_name};

@@ -1,4 +1,4 @@
-//! One value of a row. docs/sources.md has the JSON of each type; the layouts are those of MySQL's `field.cc` and `my_time.cc`.
+//! One value of a row. docs/guides/data-migration.md has the JSON of each type; the layouts are those of MySQL's `field.cc` and `my_time.cc`.
 
 use super::{
     bytes::{Input, Parsed, inflate},

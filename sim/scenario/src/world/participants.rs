@@ -1,4 +1,4 @@
-//! Writers and query nodes that do what their heartbeats' answers say, as `docs/serving.md` asks. They have no rows.
+//! Writers and query nodes that do what their heartbeats' answers say, as `docs/guides/query-nodes.md` asks. They have no rows.
 
 use super::{Cluster, Timer};
 use quorate_core::types::Time;

@@ -1,4 +1,4 @@
-//! How much history a leader must leave when it compacts by itself, as `docs/keys.md` promises.
+//! How much history a leader must leave when it compacts by itself, as `docs/guides/keys.md` promises.
 
 use crate::{
     oracle::{AddedRule, Ledger},

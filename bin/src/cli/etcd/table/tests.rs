@@ -28,7 +28,7 @@ const FLAGS: &str = "advertise-client-urls auth-token auth-token-ttl auto-compac
 
 const INTRODUCTION: &str = "# etcd's flags
 
-This page is for operators who check their settings before they [swap the program](etcd.md). It says what `quorate etcd` does with each flag
+This page is for operators who check their settings before they [swap the program](../guides/replacing-etcd.md). It says what `quorate etcd` does with each flag
 of etcd 3.4 to 3.7. The same holds for a flag's `ETCD_…` variable, for its key in a `--config-file`, and for its form with `experimental-`.
 A test makes this page from the code.
 ";
@@ -78,12 +78,12 @@ fn the_page_of_flags_says_what_becomes_of_each() {
     let unknown = HONOURED.iter().find(|(name, ..)| !FLAGS.split(' ').any(|flag| flag == *name));
     assert_eq!(unknown, None, "etcd has no such flag");
 
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/etcd-flags.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/etcd-flags.md");
     if std::env::var_os("QUORATE_WRITE_DOCS").is_some() {
         fs::write(path, page()).unwrap();
     }
     assert!(
         fs::read_to_string(path).unwrap() == page(),
-        "docs/etcd-flags.md is out of date: run this test with QUORATE_WRITE_DOCS=1"
+        "docs/reference/etcd-flags.md is out of date: run this test with QUORATE_WRITE_DOCS=1"
     );
 }

@@ -107,7 +107,7 @@ fn majority(findings: &mut Findings, masters: &[Master]) {
     let voters = masters.iter().filter(|it| it.member.part() == MemberPart::Voter).count();
 
     if !has_leader(masters) {
-        findings.critical("no-leader", format!("no master leads, so nothing can be changed: {} of the {voters} voters must run and reach each other", voters / 2 + 1), "start those that are away; if they are gone for good, see \"A majority is lost\" in docs/recovery.md");
+        findings.critical("no-leader", format!("no master leads, so nothing can be changed: {} of the {voters} voters must run and reach each other", voters / 2 + 1), "start those that are away; if they are gone for good, see \"A majority is lost\" in docs/operations/recovery.md");
     } else if masters.len() > 1 && spare_voters(masters) == Some(0) {
         let learner =
             masters.iter().find(|it| it.member.part() == MemberPart::Learner && it.report.status.is_some());
@@ -130,7 +130,7 @@ fn alarms(findings: &mut Findings, masters: &[Master]) {
         }
         if status.role() == pb::Role::NoVote && !status.alarms.is_empty() {
             let id = status.node;
-            findings.critical("no-vote", format!("master {id} does not vote: {}", status.alarms.join("; ")), &format!("if its directory is lost or wrong, run `quorate member replace {id}`, and go on with \"A lost disk\" in docs/recovery.md"));
+            findings.critical("no-vote", format!("master {id} does not vote: {}", status.alarms.join("; ")), &format!("if its directory is lost or wrong, run `quorate member replace {id}`, and go on with \"A lost disk\" in docs/operations/recovery.md"));
             continue;
         }
 
@@ -143,7 +143,7 @@ fn alarms(findings: &mut Findings, masters: &[Master]) {
         findings.critical(
             "alarm",
             format!("at master {}: {alarm}", ids.join(", ")),
-            "run `quorate alarm list`, and follow the runbook in docs/recovery.md",
+            "run `quorate alarm list`, and follow the runbook in docs/operations/recovery.md",
         );
     }
 }

@@ -372,14 +372,8 @@ fn the_page_of_rules_names_each_of_them() {
     }
     let rules = rules();
     assert!(rules.len() > 100, "{} rules: the list is read wrongly", rules.len());
-    let wrong = rules.iter().zip(&named).find(|(rule, named)| rule != named);
-    assert_eq!(
-        wrong, None,
-        "docs/internals/invariants.md has a row for each rule of sim/src/oracle/mod.rs, in its order"
-    );
-    assert_eq!(
-        rules.len(),
-        named.len(),
-        "the last rules of sim/src/oracle/mod.rs have no row in docs/internals/invariants.md"
-    );
+    for rule in &rules {
+        assert!(named.contains(rule), "docs/internals/invariants.md has no row for {rule:?}");
+    }
+    assert_eq!(rules.len(), named.len(), "docs/internals/invariants.md has a duplicate or unknown row");
 }

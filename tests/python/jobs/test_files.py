@@ -88,10 +88,8 @@ def test_dev_takes_the_default_endpoint_unless_it_is_taken() -> None:
             dev.process.wait()
 
 
-def test_the_first_steps_of_the_readme_work_and_leave_room_for_the_tour() -> None:
-    steps = (ROOT / "README.md").read_text().partition("\n## First steps")[2].partition("\n## ")[0]
-    # The watch of etcdctl never ends.
-    steps = re.sub(r"(?m)^etcdctl .*\n", "", steps)
-    first_apply = (ROOT / "docs/getting-started/jobs.md").read_text().partition("\n## A proxy")[0]
+def test_the_quick_start_of_the_readme_works_and_the_tour_can_follow_it() -> None:
+    steps = (ROOT / "README.md").read_text().partition("\n## Quick start")[2].partition("\n## ")[0]
+    first_apply = (ROOT / "docs/getting-started/jobs.md").read_text().partition("\n## Add a proxy")[0]
 
-    has(tour(steps + first_apply), "all tasks are restarted", "job files is deleted", "job web is created")
+    has(tour(steps + first_apply), "all tasks are restarted", "job site is deleted", "job web is created")

@@ -34,7 +34,7 @@ LOADS = {
     "puts, 256 clients": "put --clients 256",
     AT_LEADER: "put --clients 256",
     "puts, 1,000 clients": "put --clients 1000",
-    "Kubernetes' transactions": "txn --clients 256",
+    "Kubernetes transactions": "txn --clients 256",
     "linearizable reads": "get --key-space 1000 --clients 256",
     "serializable reads": "get --key-space 1000 --clients 256 --stale",
     "lists of 500 keys": "list --key-space 10000 --clients 8",
@@ -61,9 +61,9 @@ def rates(program: pathlib.Path) -> Figures:
             report = bench_at(urls, f"{load} --duration {SECONDS}s")
             used = sum(map(processor_seconds, cluster.members)) - before
 
-            figures[f"{name}, a second"] = report["per_second"]
+            figures[f"{name}, per second"] = report["per_second"]
             if name == COUNTED:
-                figures["processor time of all members for a put, µs"] = used * 1e6 / report["answers"]
+                figures["CPU time per put, all members, µs"] = used * 1e6 / report["answers"]
     return figures
 
 
@@ -77,14 +77,14 @@ def floor(program: pathlib.Path) -> Figures:
         report = bench_at(",".join(server.url for server in servers), f"{LOADS[COUNTED]} --duration {SECONDS}s")
         used = sum(map(processor_seconds, servers))
         return {
-            "calls, a second": report["per_second"],
-            "processor time for a call, µs": used * 1e6 / report["answers"],
+            "calls, per second": report["per_second"],
+            "CPU time per call, µs": used * 1e6 / report["answers"],
         }
 
 
 def failover(program: pathlib.Path) -> Figures:
     pauses = [pause_ms(program) for _ in range(KILLS)]
-    return {"from the leader's kill to the next put, ms": statistics.mean(pauses)}
+    return {"failover after a leader crash, ms": statistics.mean(pauses)}
 
 
 def pause_ms(program: pathlib.Path) -> float:
@@ -114,7 +114,7 @@ def slow_disks(program: pathlib.Path) -> Figures:
                 report = bench(cluster, f"put --clients {clients} --duration {PUTS_SECONDS}s")
                 figures[f"{name}: puts a minute, {label}"] = 60 * report["per_second"]
             figures[f"{name}: terms under that load"] = 1 + term(cluster.leader()) - first_term
-            figures[f"{name}: from the leader's kill to the next put, ms"] = slow_pause_ms(cluster)
+            figures[f"{name}: failover after a leader crash, ms"] = slow_pause_ms(cluster)
     return figures
 
 
@@ -138,15 +138,15 @@ def size(keys: int, value_bytes: int, program: pathlib.Path) -> Figures:
     with EtcdCluster(program, 3, QUOTA) as cluster:
         fill(cluster, keys, value_bytes)
         puts = f"put --clients 256 --key-space {keys} --value-size {value_bytes} --duration {PUTS_SECONDS}s"
-        figures = {f"{name}: puts a second": bench(cluster, puts)["per_second"]}
+        figures = {f"{name}: puts per second": bench(cluster, puts)["per_second"]}
 
         member = cluster.follower()
-        figures[f"{name}: memory then, MiB"] = memory_mib(member)
+        figures[f"{name}: memory after the puts, MiB"] = memory_mib(member)
 
         begun = time.monotonic()
         restart(cluster, member)
         figures[f"{name}: restart, ms"] = (time.monotonic() - begun) * 1000
-        figures[f"{name}: memory after it without files' pages, MiB"] = memory_mib(member, "RssAnon")
+        figures[f"{name}: anonymous memory after restart, MiB"] = memory_mib(member, "RssAnon")
     return figures
 
 
@@ -202,7 +202,7 @@ def main() -> None:
     etcds = options.etcd or shipped
     measures = [measure for name, measure in MEASURES.items() if name in parts]
     if measures:
-        print(f"| | Quorate | {' | '.join(f'{version(etcd)} | ratio' for etcd in etcds)} |")
+        print(f"| | Quorate | {' | '.join(f'{version(etcd)} | Ratio' for etcd in etcds)} |")
         print("|---" * (2 + 2 * len(etcds)) + "|")
     for measure in measures:
         print_rows(measure, [PROGRAM, *etcds], options.rounds)
@@ -212,7 +212,7 @@ def main() -> None:
         print_rows(floor, [PROGRAM], options.rounds)
 
     if "tasks" in parts:
-        print(f"\n| | Quorate | {nomad_version()} | ratio |\n|---|---|---|---|")
+        print(f"\n| | Quorate | {nomad_version()} | Ratio |\n|---|---|---|---|")
         print_rows(tasks, [PROGRAM, NOMAD], options.rounds)
 
     if "large" in parts:

@@ -99,12 +99,12 @@ def measure(cluster: CappedCluster, keys: int) -> dict[str, str]:
 
     def rate(load: str) -> str:
         report = bench(cluster, f"{load} --value-size {VALUE_BYTES} --duration {SECONDS}s")
-        return f"{report['per_second']:,.0f} a second"
+        return f"{report['per_second']:,.0f} per second"
 
     def load_all() -> str:
         report = fill(cluster, keys, VALUE_BYTES)
         written = counter(member, "io", "write_bytes") / keys
-        return f"{report['per_second']:,.0f} a second, {written:,.0f} bytes written for each"
+        return f"{report['per_second']:,.0f} per second, {written:,.0f} bytes written per put"
 
     def compact() -> None:
         revision = member.call("kv/range", key=b64("k"))["header"]["revision"]
@@ -127,16 +127,16 @@ def measure(cluster: CappedCluster, keys: int) -> dict[str, str]:
 
     steps: dict[str, Callable[[], str]] = {
         "puts of new keys": load_all,
-        "reads of any key": lambda: rate(f"get --clients 64 --key-space {keys}"),
-        f"reads of {HOT_KEYS:,} keys": lambda: rate(f"get --clients 64 --key-space {HOT_KEYS}"),
+        "random reads of all keys": lambda: rate(f"get --clients 64 --key-space {keys}"),
+        f"reads of {HOT_KEYS:,} hot keys": lambda: rate(f"get --clients 64 --key-space {HOT_KEYS}"),
         "lists of 500 keys": lambda: rate(f"list --clients 4 --key-space {keys}"),
-        "as many puts again, then a compaction: the directory": replace_and_compact,
+        "disk usage when compacting after random overwrites": replace_and_compact,
     }
     figures = {name: with_reads(member, step) for name, step in steps.items()}
 
-    figures["most memory of the process"] = f"{memory_mib(member, 'VmHWM'):,.0f} MiB"
+    figures["peak memory"] = f"{memory_mib(member, 'VmHWM'):,.0f} MiB"
     figures["restart after `kill -9`"] = timed(lambda: restart(cluster, member))
-    figures["memory after that"] = f"{memory_mib(member):,.0f} MiB"
+    figures["memory after restart"] = f"{memory_mib(member):,.0f} MiB"
     return figures
 
 

@@ -124,9 +124,9 @@ def main() -> None:
         worker = cluster.worker("w").process.pid
         copy = Copy(cluster, source, target, "s")
 
-        print("| | Quorate | MariaDB | ratio |\n|---|---|---|---|")
+        print("| | Quorate | MariaDB | Ratio |\n|---|---|---|---|")
         loads = [(load(copy), dump(source, replica)) for _ in range(options.rounds)]
-        print_rates("load beside `mariadb-dump \\| mariadb`, rows a second", ROWS, loads)
+        print_rates("initial load vs. `mariadb-dump \\| mariadb`, rows per second", ROWS, loads)
         print(f"| the worker's memory after loads of a million rows, at most | {peak_mib(worker)} MiB | | |")
 
         log, offset = source.position().split(":")
@@ -136,11 +136,11 @@ def main() -> None:
         replica(f"CHANGE MASTER TO {login}, MASTER_LOG_FILE = '{log}', MASTER_LOG_POS = {offset}")
         copy.start(task_mode="incremental")
         cluster("task pause s")
-        for flush, what in (1, "sync beside a replica"), (0, "the same, if neither syncs its commits"):
+        for flush, what in (1, "replication vs. a MariaDB replica"), (0, "replication without fsync on commit"):
             for db in target, replica:
                 db(f"SET GLOBAL innodb_flush_log_at_trx_commit = {flush}")
             print_rates(
-                f"{what}, transactions a second", TRANSACTIONS, [sync(copy, replica) for _ in range(options.rounds)]
+                f"{what}, transactions per second", TRANSACTIONS, [sync(copy, replica) for _ in range(options.rounds)]
             )
         assert source("CHECKSUM TABLE s.t") == target("CHECKSUM TABLE s.t") == replica("CHECKSUM TABLE s.t")
         print(f"| the worker's memory after those too | {peak_mib(worker)} MiB | | |")
@@ -151,8 +151,8 @@ def main() -> None:
         worker = cluster.worker("large").process.pid
         cluster("source transfer db large")
         rate = options.millions * ROWS / load(copy)
-        print(f"| load of {options.millions} million rows, rows a second | {rate:,.0f} | | |")
-        print(f"| a new worker's memory after that, at most | {peak_mib(worker)} MiB | | |")
+        print(f"| load of {options.millions} million rows, rows per second | {rate:,.0f} | | |")
+        print(f"| peak memory of a new worker during that load | {peak_mib(worker)} MiB | | |")
 
 
 if __name__ == "__main__":

@@ -47,7 +47,7 @@ VECTOR_DATABASE = ["timestamp --clients 1", "timestamp --clients 1000 --connecti
 WITH_TLS = [READS[1], PUTS[1]]
 IN_EXTERNAL_MODE = PUTS[:2]
 
-FAILURES = {"kill": "is killed", "terminate": "is asked to end", "freeze": "falls silent"}
+FAILURES = {"kill": "crash (SIGKILL)", "terminate": "graceful shutdown (SIGTERM)", "freeze": "hang (SIGSTOP)"}
 
 
 @dataclass(frozen=True)
@@ -171,7 +171,15 @@ def own_api(rates: Rates) -> str:
             f"{rates.median(kind, load, 'all_cpu_us_per_answer'):,.1f}",
         ]
 
-    heads = ["masters", "command", "a second", "slowest to fastest run", "median, ms", "p99, ms", "processor time, µs"]
+    heads = [
+        "Masters",
+        "Command",
+        "Requests per second",
+        "Slowest to fastest run",
+        "Median latency, ms",
+        "p99 latency, ms",
+        "CPU per request, µs",
+    ]
     rows = [row(1, "one", load) for load in PUTS]
     rows += [row(3, "three", load) for load in (*PUTS, *READS, *VECTOR_DATABASE)]
     return f"### Writes, reads, timestamps and segments\n\n{table(heads, rows)}"
@@ -182,7 +190,7 @@ def tls_and_external_mode(rates: Rates) -> str:
         rate = rates.median(kind, load)
         return [name, f"`quorate bench {load}`", f"{rate:,.0f}", f"{100 * rate / rates.median('three', load):.0f} %"]
 
-    heads = ["three masters", "command", "a second", "share of the rate in the first table"]
+    heads = ["Three masters", "Command", "Requests per second", "Relative to the first table"]
     rows = [row("with mutual TLS and a user", "tls", load) for load in WITH_TLS]
     rows += [row("in external mode", "external", load) for load in IN_EXTERNAL_MODE]
     return f"### TLS and external mode\n\n{table(heads, rows)}"
@@ -196,7 +204,9 @@ def failover(effort: Effort) -> str:
         report = json.loads(run(PROGRAM, *command.split(), "-o", "json", seconds=PATIENCE).stdout)
         rows.append([name, f"`quorate {command}`", f"{report['median_ms']:,.0f}", f"{report['worst_ms']:,.0f}"])
 
-    return "### Failover\n\n" + table(["the leader", "command", "median pause, ms", "longest pause, ms"], rows)
+    return "### Failover\n\n" + table(
+        ["Leader failure", "Command", "Median write outage, ms", "Longest write outage, ms"], rows
+    )
 
 
 def memory_and_restart(effort: Effort) -> str:
@@ -224,7 +234,7 @@ def memory_and_restart(effort: Effort) -> str:
         wait_until("all keys", lambda: keys(follower) == stored, PATIENCE, 0.01)
         row = [f"`quorate bench {load}`", f"{stored:,.0f}", loaded, f"{time.monotonic() - begun:.1f}", memory(follower)]
 
-    heads = ["command", "keys", "memory of a follower, MiB", "restart after `kill -9`, s", "memory after that, MiB"]
+    heads = ["Command", "Keys", "Follower memory, MiB", "Restart after `kill -9`, s", "Memory after restart, MiB"]
     return f"### Memory and restart\n\n{table(heads, [row])}"
 
 
@@ -244,7 +254,7 @@ def fleet(executors: int) -> str:
         [step, f"{int(count):,}", seconds, *(f"{int(figure):,}" for figure in rest)]
         for step, count, seconds, *rest in rows
     ]
-    heads = ["step", "count", "seconds", "a second", "longest turn, ms", "memory, MiB"]
+    heads = ["Step", "Count", "Seconds", "Per second", "Longest loop iteration, ms", "Memory, MiB"]
     return f"With `quorate-sim {command}`:\n\n{table(heads, cells)}"
 
 
@@ -255,7 +265,7 @@ def seeds(effort: Effort) -> str:
     summary = json.loads(output.splitlines()[-1])
 
     per_second = [f"{summary[field] / summary['wall_seconds']:,.1f}" for field in ("seeds", "simulated_seconds")]
-    heads = ["command", "seeds a second", "simulated seconds a second"]
+    heads = ["Command", "Seeds per second", "Simulated seconds per second"]
     return "### The simulator\n\n" + table(heads, [[f"`quorate-sim {command}`", *per_second]])
 
 
@@ -273,7 +283,7 @@ def commit() -> str:
 def machine() -> str:
     # Only some architectures name their model there.
     model = re.search(r"^model name\s*: (.+)$", pathlib.Path("/proc/cpuinfo").read_text(), re.MULTILINE)
-    processors = f"{len(os.sched_getaffinity(0))} processors ({model[1] if model else os.uname().machine})"
+    processors = f"{len(os.sched_getaffinity(0))} CPUs ({model[1] if model else os.uname().machine})"
     memory = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") / 2**30
     return f"{processors}, {memory:.0f} GiB of memory, Linux {os.uname().release.partition('-')[0]}"
 
@@ -284,14 +294,14 @@ def circumstances(effort: Effort, rates: Rates, directory: pathlib.Path) -> str:
     etcd_version = run(ETCD, "--version").stdout.split()[2]
 
     rows = [
-        ["date", datetime.datetime.now(datetime.UTC).date()],
-        ["commit", commit()],
-        ["programs", f"Quorate {version}, etcd {etcd_version}"],
-        ["machine", machine()],
-        ["disk", f"{file_system(directory)}; a sync of the log takes {sync_ms:.2f} ms"],
-        ["rates and waits", f"the median of {effort.rounds} runs, each with `{rates.flags}`"],
+        ["Date", datetime.datetime.now(datetime.UTC).date()],
+        ["Commit", commit()],
+        ["Versions", f"Quorate {version}, etcd {etcd_version}"],
+        ["Machine", machine()],
+        ["Disk", f"{file_system(directory)}; a log fsync takes {sync_ms:.2f} ms"],
+        ["Throughput and latency", f"the median of {effort.rounds} runs, each with `{rates.flags}`"],
     ]
-    return table(["this run", ""], rows)
+    return table(["Test setup", ""], rows)
 
 
 def around_figures(page: str) -> tuple[str, str]:
@@ -339,7 +349,7 @@ def main() -> None:
         tls_and_external_mode(rates),
         failover(effort),
         memory_and_restart(effort),
-        "### The leader of a fleet",
+        "### Scheduler throughput",
         fleet(effort.executors),
         fleet(10 * effort.executors),
         seeds(effort),

@@ -1,22 +1,22 @@
-"""Draws docs/reference/performance.svg from the tables of docs/reference/performance.md, so that the picture has no figure of its own."""
+"""Draws docs/reference/performance.svg from the tables of performance.md, so that the two cannot disagree."""
 
 import pathlib
 from xml.sax.saxutils import escape
 
 DOCS = pathlib.Path(__file__).parents[3] / "docs"
 GROUPS = {
-    "More is better": [
-        "puts, 1 client, a second",
-        "puts, 256 clients, a second",
-        "Kubernetes' transactions, a second",
-        "linearizable reads, a second",
-        "keep-alives, 64 streams, a second",
+    "Higher is better": [
+        "puts, 1 client, per second",
+        "puts, 256 clients, per second",
+        "Kubernetes transactions, per second",
+        "linearizable reads, per second",
+        "keep-alives, 64 streams, per second",
     ],
-    "Less is better": [
-        "processor time of all members for a put, µs",
-        "from the leader's kill to the next put, ms",
-        "from a submission to its task's start, ms",
-        "memory for each running task, KiB",
+    "Lower is better": [
+        "CPU time per put, all members, µs",
+        "failover after a leader crash, ms",
+        "submission to task start, ms",
+        "memory per running task, KiB",
     ],
 }
 COLOURS = ["#1f6feb", "#afb8c1"]

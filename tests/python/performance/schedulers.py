@@ -123,9 +123,9 @@ def tasks(program: pathlib.Path) -> dict[str, float]:
         wait_until("the end of the long tasks", lambda: scheduler.is_finished("long"))
 
         return {
-            "from a submission to its task's start, ms": statistics.median(starts) * 1000,
-            f"until the last of {SHORT_TASKS} short tasks starts, ms": scheduler.run_to_end("many", SHORT_TASKS) * 1000,
-            "memory for each running task, KiB": (busy_mib - idle_mib) * 1024 / SLOTS,
+            "submission to task start, ms": statistics.median(starts) * 1000,
+            f"time to start {SHORT_TASKS} short tasks, ms": scheduler.run_to_end("many", SHORT_TASKS) * 1000,
+            "memory per running task, KiB": (busy_mib - idle_mib) * 1024 / SLOTS,
         }
 
 

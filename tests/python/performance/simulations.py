@@ -56,8 +56,8 @@ def seconds(executors: int, services: int, tasks: int, *flags: str) -> float:
 def print_simulations(rounds: int) -> None:
     search = ("--apply=next.json", "--seeds=1000", "--budget=lose 2 machines")
     stories = {
-        "a zone is lost, of 1,000 executors with 10,000 tasks": (1_000, 100, 100, "--lose=zone=a"),
-        "the same with 10,000 executors and 100,000 tasks": (10_000, 1_000, 100, "--lose=zone=a"),
+        "zone failure with 1,000 executors and 10,000 tasks": (1_000, 100, 100, "--lose=zone=a"),
+        "zone failure with 10,000 executors and 100,000 tasks": (10_000, 1_000, 100, "--lose=zone=a"),
         "1,000 seeds that lose two of 20 executors with 200 tasks, during a deploy": (20, 50, 4, *search),
     }
 

@@ -25,7 +25,7 @@ def test_empty_and_missing_things_have_words(tab: Tab, cluster: Backend) -> None
         "jobs/none": "Not found",
         "keys/%": "No such page",
         "keys/bm9uZQ==": "There is no such key",
-        "leases/7": "The lease has ended",
+        "leases/7": "The lease has expired",
         "nowhere": "No such page",
     }.items():
         tab.go(route)
@@ -60,11 +60,11 @@ def test_a_lost_connection_is_shown_and_mended(tab: Tab, cluster: Backend) -> No
     tab.shows("before")
     expect(tab.page.get_by_role("banner")).to_contain_text("1 finding")
     cluster.kill(1)
-    expect(tab.troubles).to_contain_text("Connection lost. What you see is from")
+    expect(tab.troubles).to_contain_text("Connection lost. Showing data from")
     tab.shot("connection-lost")
     tab.click("Cancel")
     tab.click("Yes, cancel")
-    expect(tab.dialog).to_contain_text("It may or may not have been done")
+    expect(tab.dialog).to_contain_text("may or may not have been applied")
     tab.click("Close")
     cluster.start(1)
     cluster.leader()
@@ -93,14 +93,14 @@ def test_login_and_rights(tab: Tab, cluster: Backend) -> None:
     tab.go("jobs")
     expect(tab.page.get_by_label("User")).to_be_focused()
     log_in(reader, "wrong")
-    tab.shows("Not logged in")
+    tab.shows("Login failed")
     tab.shot("login")
     log_in(reader, "open sesame")
     expect(tab.page.get_by_role("banner")).to_contain_text(reader)
     tab.shows("guarded")
     expect(tab.rows("Submitted").get_by_role("button")).to_have_count(0)
     tab.go("keys")
-    tab.shows("Not allowed")
+    tab.shows("Permission denied")
     tab.go("jobs")
     expect(tab.rows("Submitted")).to_contain_text("created")
     expect(tab.main).not_to_contain_text("may appear late")
@@ -139,7 +139,7 @@ def test_a_long_list_of_keys_is_read_in_parts(tab: Tab, cluster: Backend) -> Non
     cluster.change_many("put", [{"key": b64(f"key/{number:04}")} for number in range(1100)])
     tab.go("keys?q=1099")
     tab.shows("Nothing matches", "Only the first 1,000")
-    tab.click("Read more")
+    tab.click("Load more")
     tab.shows("key/1099")
     tab.search("")
     tab.shows("1–50 of 1,100")
@@ -166,7 +166,7 @@ def test_ten_thousand_jobs(tab: Tab, cluster: Backend) -> None:
     first = time.monotonic() - begun
     tab.shows("1–50 of 10,000")
     print(f"10,000 jobs: the first rows after {first:.1f} s, all after {time.monotonic() - begun:.1f} s")
-    expect(tab.main).not_to_contain_text("still reading")
+    expect(tab.main).not_to_contain_text("still loading")
     expect(tab.rows("Submitted")).to_have_count(50)
     tab.shot("ten-thousand")
     tab.asked.clear()

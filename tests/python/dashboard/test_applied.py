@@ -61,7 +61,7 @@ def test_a_halted_change_goes_back_to_a_chosen_version(tab: Tab, cluster: Backen
         expect(tab.main.locator(".facts .badge")).to_have_text(["running", "healthy"])
 
     serve(cluster, "web", "echo cannot read web.conf; exit 3", *policy)
-    tab.shows("halted", "version 3 has failed", "next try in")
+    tab.shows("halted", "version 3 has failed", "retrying in")
     assert "halted" in quorate(cluster, "job list")
     tab.fits("halted")
 
@@ -76,7 +76,7 @@ def test_a_restart_has_its_progress_and_all_events(tab: Tab, cluster: Backend) -
     tab.go("jobs/web")
     tab.shows("1 online")
     tab.act(tab.main, "Restart", CONTROL)
-    tab.shows("0 of 1 replaced and proven healthy")
+    tab.shows("0 of 1 replaced and healthy")
     expect(tab.rows("Events").get_by_text("online", exact=True)).to_have_count(2)
 
     events = json.loads(quorate(cluster, "--output json job events web"))["events"]
@@ -95,7 +95,7 @@ def test_a_schedule_has_its_time_limit_and_may_have_no_next_run(tab: Tab, cluste
     tab.go("jobs/report")
     tab.shows("150 min", "never")
     tab.click("Pause")
-    expect(tab.dialog).to_contain_text("A run that has begun goes on")
+    expect(tab.dialog).to_contain_text("Runs in progress continue")
 
 
 def test_a_step_cannot_be_deleted_while_its_job_runs(tab: Tab, cluster: Backend) -> None:
@@ -130,9 +130,9 @@ def test_a_job_shows_its_image_its_conditions_and_that_it_has_no_tasks(tab: Tab,
 def test_a_system_job_follows_its_executors(tab: Tab, cluster: Backend) -> None:
     apply(cluster, "logs", 'type = "system"', 'command = "echo task $QUORATE_TASK collects; sleep 600"')
     tab.go("jobs")
-    tab.shows("system", "on no executor")
+    tab.shows("system", "not on any executor")
     tab.go("jobs/logs")
-    tab.shows("system", "Why it waits:")
+    tab.shows("system", "Waiting:")
     tab.shot("system-waits")
 
     cluster.start_executor("one", "zone=a")
@@ -157,7 +157,7 @@ def test_versions_are_compared_and_an_earlier_attempt_is_downloaded(tab, cluster
         tab.go("jobs/web")
         expect(tab.page.locator("#output")).to_have_text(f"100 %\nmode {mode}")
 
-    definition = tab.page.get_by_role("region", name="Definition")
+    definition = tab.page.get_by_role("region", name="Specification")
     expect(definition).to_contain_text("environment[SAME]0")
     expect(tab.rows("Tasks").get_by_role("link")).to_have_text("rack7")
     tab.fits("definition")

@@ -81,7 +81,7 @@ def test_channels_show_their_owners(tab: Tab, cluster: Backend) -> None:
     cells = ["photos", "0", MARKUP, writer, first["epoch"], tick]
     cells += ["photos", "1", MARKUP, writer, second["epoch"], "none yet"]
     expect(tab.rows("Channels").locator("td")).to_have_text(cells)
-    expect(column(tab, "Ticks", "Waits for")).to_have_text(["", f"writer {writer} ({MARKUP})"])
+    expect(column(tab, "Ticks", "Waiting for")).to_have_text(["", f"writer {writer} ({MARKUP})"])
 
 
 def test_a_segment_goes_from_its_writer_to_a_query_node(tab: Tab, cluster: Backend) -> None:
@@ -134,13 +134,13 @@ def test_query_nodes_are_shown_and_drained(tab: Tab, cluster: Backend) -> None:
     tab.go("segments/photos")
     expect(column(tab, "Segments", "Served by")).to_have_text(["nobody"] * 2)
     tab.go("segments")
-    tab.shows("Too few copies of 2 segments")
+    tab.shows("Too few replicas of 2 segments")
 
     first = join_node(cluster, MARKUP)
     row = tab.rows("Query nodes", MARKUP)
     cells = [MARKUP, first, "loading", "128 KiB of 1 GiB", "2", "2", "127.0.0.1:1", "Drain"]
     expect(row.locator("td")).to_have_text(cells)
-    expect(tab.main).not_to_contain_text("Too few copies")
+    expect(tab.main).not_to_contain_text("Too few replicas")
     obey(cluster, first)
     expect(row).to_contain_text("ready")
 
@@ -235,7 +235,7 @@ def test_a_long_list_of_channels_is_read_in_parts(tab: Tab, cluster: Backend) ->
         create(cluster, f"wide{number}", 250)
     tab.go("segments")
     tab.shows("10 of 1,000", "Only the first 1,000")
-    tab.click("Read more")
+    tab.click("Load more")
     tab.search("wide4")
     tab.shows("10 of 250")
 
@@ -251,7 +251,7 @@ def test_routes_are_followed_and_those_of_a_huge_collection_are_not(tab: Tab, cl
         obey(cluster, node)
 
     tab.go("segments/photos?q=only")
-    tab.click("Read more")
+    tab.click("Load more")
     tab.shows("50 of 1,200")
     with tab.page.expect_response("**/v2/routes/get") as later:
         assert "/v2/segments/get" not in tab.asked

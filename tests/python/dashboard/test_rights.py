@@ -78,7 +78,7 @@ def test_a_team_has_its_jobs_and_its_project(tab: Tab, cluster: Backend) -> None
     tab.shows("readwrite jobs web-*", "read jobs db-*", "read projects web")
 
     tab.go("executors")
-    tab.shows("needs a right to read executors")
+    tab.shows("requires read access to executors")
 
 
 def test_the_page_follows_changed_rights(tab: Tab, cluster: Backend) -> None:
@@ -94,7 +94,7 @@ def test_the_page_follows_changed_rights(tab: Tab, cluster: Backend) -> None:
     tab.click("Cancel")
     quorate(cluster, "role revoke team jobs web-", "root")
     tab.click("Yes, cancel")
-    expect(tab.dialog).to_contain_text("Not allowed")
+    expect(tab.dialog).to_contain_text("Permission denied")
     tab.shot("refused")
     tab.click("Close")
 
@@ -109,7 +109,7 @@ def test_a_rollback_needs_the_rights_to_what_the_job_names(tab: Tab, cluster: Ba
     log_in_with(tab, "readwrite jobs web")
 
     tab.rows("Submitted").get_by_role("link").click()
-    tab.shows("it also keeps 1")
+    tab.shows("other retained versions: 1")
     expect(actions(tab.main)).to_have_text(["Restart", "Pause", "Cancel"])
 
     quorate(cluster, "role grant team read projects web", "root")
@@ -138,7 +138,7 @@ def test_a_team_has_its_keys_and_leases(tab: Tab, cluster: Backend) -> None:
 def test_a_right_to_all_keys_is_none_to_anything_else(tab: Tab) -> None:
     log_in_with(tab, "readwrite keys")
     expect(views(tab)).to_have_text(["Cluster", "Keys", "Leases", "Watches", "Users"])
-    tab.shows("No keys here")
+    tab.shows("No keys.")
 
 
 def test_an_operator_of_sources_begins_with_them(tab: Tab, cluster: Backend) -> None:
@@ -204,7 +204,7 @@ def test_users_roles_and_limits_are_listed(tab: Tab, cluster: Backend) -> None:
     quorate(cluster, "limit set user=ann --watches 5")
 
     tab.go("users")
-    tab.shows("not checked", "2,000 requests/s", "5 watches")
+    tab.shows("disabled", "2,000 requests/s", "5 watches")
     rights = ["read keys *", "write agents label:pool=edge", f"readwrite keys {MARKUP}*"]
     expect(tab.rows("Roles", "edge").locator("code")).to_have_text(rights)
     tab.fits("users")

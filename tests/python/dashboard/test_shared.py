@@ -53,7 +53,7 @@ def test_jobs_have_output_and_reasons(tab: Tab, cluster: Backend) -> None:
     tab.go("jobs?state=failed")
     expect(tab.rows("Submitted")).to_have_count(1)
     tab.page.get_by_role("link", name="broken").click()
-    tab.shows("Why it failed")
+    tab.shows("Failure reason")
     expect(tab.rows("Tasks")).to_contain_text("exit code 3")
     expect(tab.page.locator("#output")).to_have_text("cannot open the table")
     tab.go("jobs/too-large")
@@ -232,7 +232,7 @@ def test_light_dark_and_narrow(tab: Tab, cluster: Backend) -> None:
         "keys": "Stored",
         "leases": "Granted",
         "leases/255": "Keys",
-        "watches": "Served by each master",
+        "watches": "Watches per master",
     }.items():
         tab.go(route)
         expect(tab.rows(table).first).to_be_visible()
@@ -289,9 +289,9 @@ def test_warnings_and_refusals_from_altered_answers(tab: Tab, cluster: Backend) 
     tab.page.route("**/v2/jobs/list", lambda route: held.append(route) if len(held) < 2 else route.continue_())
     tab.page.route("**/v3/watch", lambda route: route.fulfill(status=429, json={"code": 8, "message": "too many watches"}))
     tab.go("jobs")
-    until("the request", lambda: re.search("Loading…|not answered yet", tab.main.inner_text()) and bool(held))
+    until("the request", lambda: re.search("Loading…|not responded yet", tab.main.inner_text()) and bool(held))
     held[0].fulfill(status=429, json={"code": 8, "message": MARKUP})
-    until("the refusal, and another try", lambda: f"A limit is reached. {MARKUP}" in tab.main.inner_text() and len(held) == 2)
+    until("the refusal, and another try", lambda: f"Limit exceeded. {MARKUP}" in tab.main.inner_text() and len(held) == 2)
     held[1].continue_()
     tab.shows("hello", "new jobs may appear late")
     cluster.submit("unwatched", "true")
@@ -305,8 +305,8 @@ def test_the_leader_is_changed_and_killed(tab: Tab, cluster: Backend) -> None:
     new, other = (node for node in cluster.ports if node != old)
     leads = tab.rows("Masters").filter(has=tab.page.get_by_text("leader", exact=True))
     tab.go("cluster", old)
-    expect(leads).to_contain_text(f"{old} (this one)")
-    expect(tab.rows("Disks and programs", "free")).to_have_count(3)
+    expect(leads).to_contain_text(f"{old} (this master)")
+    expect(tab.rows("Versions and storage", "free")).to_have_count(3)
     tab.act(tab.rows("Masters").nth(new - 1), "Make leader", "/v1/cluster/transfer-leader")
     expect(leads).to_have_attribute("data-key", str(new))
     cluster.kill(new)
@@ -320,4 +320,4 @@ def test_the_leader_is_changed_and_killed(tab: Tab, cluster: Backend) -> None:
     # The user's rights cannot be read without a leader, and the masters are shown nevertheless.
     tab.page.reload()
     expect(tab.rows("Masters")).to_have_count(3)
-    tab.shows("Your rights cannot be read")
+    tab.shows("Your permissions could not be loaded")

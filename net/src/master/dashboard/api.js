@@ -30,16 +30,16 @@ export class Failure extends Error {
   }
 
   get title() {
-    if (this.code === Code.DENIED || this.code === Code.UNAUTHENTICATED) return "Not allowed.";
+    if (this.code === Code.DENIED || this.code === Code.UNAUTHENTICATED) return "Permission denied.";
     if (this.code === Code.NOT_FOUND) return "Not found.";
-    if (this.code === Code.EXHAUSTED) return "A limit is reached.";
-    return this.uncertain ? "Not available." : "Refused.";
+    if (this.code === Code.EXHAUSTED) return "Limit exceeded.";
+    return this.uncertain ? "Unavailable." : "Request rejected.";
   }
 }
 
 /** @returns {never} */
 function noAnswer() {
-  throw new Failure(Code.NO_ANSWER, `${location.host} does not answer.`);
+  throw new Failure(Code.NO_ANSWER, `${location.host} is not responding.`);
 }
 
 /** Resolves when the tab can be seen: a hidden one asks nothing. */

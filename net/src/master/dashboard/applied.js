@@ -114,11 +114,11 @@ function rollBack(job, progress, versions) {
   return others.length > 0 && action({
     label: "Roll back",
     question: `Roll back job ${id}?`,
-    effect: `It is at version ${progress.version}. Its events say which versions have failed.`,
+    effect: `The job is at version ${progress.version}. Its events show which versions have failed.`,
     choice: { label: "To version", options: others.map(String) },
     async run(chosen) {
       const { version } = await call("/v1/job-control/control", { id, action: "JOB_ACTION_ROLL_BACK", version: Number(chosen) });
-      return `Job ${id} returns to version ${version}.`;
+      return `Job ${id} is rolling back to version ${version}.`;
     },
   });
 }
@@ -141,15 +141,15 @@ export function controls(job, versions) {
   const isHeld = ["paused", "halted"].includes(state);
   const mayRun = progress.cursor ? isActive(job) : isBatch && !progress.parent && !isActive(job) && state !== "canceling" && mayApply(job);
   const whilePaused = progress.cursor
-    ? "No run begins until it is resumed. A run that has begun goes on."
-    : "Its tasks are stopped, and nothing starts until it is resumed.";
+    ? "No new runs start until you resume the job. Runs in progress continue."
+    : "All tasks are stopped until you resume the job.";
 
   return [
-    mayRun && control("Run", "RUN", "A run begins now, as a job of its own.", "is created"),
-    isActive(job) && !isBatch && !isHeld && control("Restart", "RESTART", "Its tasks are replaced, a few at a time.", "is restarting"),
+    mayRun && control("Run", "RUN", "A new run starts now, as a separate job.", "created"),
+    isActive(job) && !isBatch && !isHeld && control("Restart", "RESTART", "The job's tasks are replaced in a rolling restart.", "is restarting"),
     isActive(job) && mayApply(job) && rollBack(job, progress, versions),
-    isActive(job) && !progress.paused && control("Pause", "PAUSE", whilePaused, "is paused"),
-    isHeld && control("Resume", "RESUME", "It goes on where it was.", "goes on"),
+    isActive(job) && !progress.paused && control("Pause", "PAUSE", whilePaused, "paused"),
+    isHeld && control("Resume", "RESUME", "The job continues from where it stopped.", "resumed"),
   ];
 }
 
@@ -182,7 +182,7 @@ function rolloutGauge({ job, counts }, progress, tasks) {
 
   // Versions tell nothing of a restart, or of tasks that are not read.
   if (tasks.length < all || (job.rollout === "ROLLOUT_KIND_REPLACEMENT" && current.length === all)) {
-    return gauge(rollout.proven / all, `${number(rollout.proven)} of ${number(all)} replaced and proven healthy`, tone);
+    return gauge(rollout.proven / all, `${number(rollout.proven)} of ${number(all)} replaced and healthy`, tone);
   }
 
   const online = current.filter((task) => word(task.state) === "online").length;
@@ -200,7 +200,7 @@ export class Details {
   /** @type {Table<EventRow>} */
   #events = new Table({
     title: "Events",
-    none: "Nothing has happened.",
+    none: "No events.",
     pageRows: 10,
     key: (event) => event.key,
     text: (event) => event.text,
@@ -216,14 +216,14 @@ export class Details {
     this.id = id;
     this.#children = new Table({
       title: "Runs, steps and workers",
-      none: "It has none.",
+      none: "No runs, steps or workers.",
       pageRows: 10,
       key: (child) => child.name,
       text: (child) => `${child.name} ${word(child.state)} ${child.message}`,
       columns: [
         { title: "Name", kind: "text", cell: (child) => linkToJob(`${id}.${child.name}`, child.name), order: (child) => child.name },
         { title: "State", cell: (child) => stateBadge(word(child.state)), order: (child) => child.state },
-        { title: "Why it failed", kind: "text", optional: true, cell: (child) => child.message },
+        { title: "Failure reason", kind: "text", optional: true, cell: (child) => child.message },
       ],
     });
   }
@@ -263,17 +263,17 @@ export class Details {
 
     const { versions } = this.#description;
     return {
-      Version: `${progress.version}${versions.length > 0 ? `; it also keeps ${versions.join(", ")}` : ""}`,
+      Version: `${progress.version}${versions.length > 0 ? `; other retained versions: ${versions.join(", ")}` : ""}`,
       Rollout: rolloutGauge(status, progress, tasks),
-      "Part of": progress.parent && linkToJob(progress.parent),
-      "Waits for": progress.awaits.join(", "),
+      "Parent job": progress.parent && linkToJob(progress.parent),
+      "Waiting for": progress.awaits.join(", "),
       "Next run": nextRun(job),
     };
   }
 
   children() {
     const { children, more } = this.#description;
-    return children.length > 0 && this.#children.draw(children, more && notice("quiet", "There are more in the list of jobs."));
+    return children.length > 0 && this.#children.draw(children, more && notice("quiet", "See the Jobs view for the full list."));
   }
 
   /** @param {Task[]} tasks */

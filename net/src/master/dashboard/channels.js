@@ -32,7 +32,7 @@ export class Channels {
       { title: "Collection", kind: "text", cell: (row) => link("segments", row.collection_name), order: (row) => row.collection_name },
       { title: "Channel", kind: "number", cell: (row) => String(row.ownership.channel) },
       { title: "Owner", kind: "text", cell: owner, order: owner },
-      { title: "Owner's id", optional: true, cell: (row) => isOwned(row) && row.writer },
+      { title: "Owner id", optional: true, cell: (row) => isOwned(row) && row.writer },
       { title: "Epoch", kind: "number", optional: true, cell: (row) => isOwned(row) && number(row.ownership.epoch) },
       { title: "Tick", optional: true, cell: (row) => isOwned(row) && (timeOf(row.tick) || "none yet"), order: (row) => Number(row.tick) },
     ],

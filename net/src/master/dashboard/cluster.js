@@ -79,9 +79,9 @@ function disk(master) {
 
 /** @param {Master} master @returns {[Tone, string]} */
 function role({ member, status }) {
-  if (!status) return ["bad", "away"];
+  if (!status) return ["bad", "unreachable"];
   if (status.role === "ROLE_NO_VOTE") return ["bad", "no vote"];
-  if (status.role === "ROLE_LEADER") return member.id === leader() ? ["good", "leader"] : ["warn", "deposed"];
+  if (status.role === "ROLE_LEADER") return member.id === leader() ? ["good", "leader"] : ["warn", "stale leader"];
   if (status.role !== "ROLE_FOLLOWER") return ["warn", "candidate"];
   return ["quiet", member.part === "MEMBER_PART_VOTER" ? "follower" : word(member.part)];
 }
@@ -92,18 +92,18 @@ function transfer(master) {
   return from && role(master)[1] === "follower" && may("write", area("members")) && action({
     label: "Make leader",
     question: `Make master ${to} the leader?`,
-    effect: `Master ${from} hands over. Changes wait until that is done.`,
-    run: async () => `Master ${(await call("/v1/cluster/transfer-leader", { from, to })).leader} has taken over.`,
+    effect: `Master ${from} transfers its leadership. Writes wait until the transfer completes.`,
+    run: async () => `Master ${(await call("/v1/cluster/transfer-leader", { from, to })).leader} is now the leader.`,
   });
 }
 
 const disarm = () => may("write", area("members")) && action({
   label: "Disarm",
   question: "Disarm all alarms?",
-  effect: "Mend their causes first: an alarm whose cause remains comes back.",
+  effect: "Fix the causes first, or the alarms will be raised again.",
   async run() {
     const taken = (await call("/v1/cluster/disarm-alarm")).alarms.length;
-    return taken ? `Disarmed ${count(taken, "alarm")}.` : "Nothing was disarmed: these alarms end with their causes.";
+    return taken ? `Disarmed ${count(taken, "alarm")}.` : "Nothing was disarmed. These alarms clear when their causes are fixed.";
   },
 });
 
@@ -127,11 +127,11 @@ export function clusterView() {
   const text = (/** @type {Master} */ master) => `master ${key(master)} ${master.member.client_address} ${role(master)[1]}`;
   const masters = new Table({
     title: "Masters",
-    none: "This master knows no members yet.",
+    none: "This master has no member list yet.",
     key,
     text,
     columns: [
-      { title: "Master", cell: ({ member }) => (member.id === overview.node ? `${member.id} (this one)` : member.id) },
+      { title: "Master", cell: ({ member }) => (member.id === overview.node ? `${member.id} (this master)` : member.id) },
       { title: "Role", cell: (master) => badge(...role(master)) },
       { title: "Address", cell: ({ member }) => member.client_address },
       { title: "Term", kind: "number", cell: ({ status }) => status && number(status.term) },
@@ -142,8 +142,8 @@ export function clusterView() {
     ],
   });
   const machines = new Table({
-    title: "Disks and programs",
-    none: "No master answers.",
+    title: "Versions and storage",
+    none: "No master is responding.",
     key,
     text,
     columns: [
@@ -157,8 +157,8 @@ export function clusterView() {
           return space ? gauge(space.share, space.text, space.short ? "warn" : "busy") : "not measured yet";
         },
       },
-      { title: "Up for", cell: ({ status }) => status?.work && duration(Number(status.work.uptime_us) / 1000) },
-      { title: "Certificate ends", cell: (master) => time(master.certificate_ends_ms) || "has none" },
+      { title: "Uptime", cell: ({ status }) => status?.work && duration(Number(status.work.uptime_us) / 1000) },
+      { title: "Certificate expiry", cell: (master) => time(master.certificate_ends_ms) || "no certificate" },
     ],
   });
   /** @type {Table<{text: string, by: string}>} */

@@ -12,11 +12,11 @@ import { Table } from "./table.js";
 const deleteSetting = ({ key }) => may("write", area("configuration")) && action({
   label: "Delete",
   question: `Delete setting ${key}?`,
-  effect: "Programs that watch the settings are told.",
+  effect: "Clients that watch the configuration are notified.",
   destroys: true,
   async run() {
     const { deleted } = await call("/v1/configuration/configure", { delete_keys: [key] });
-    return `Setting ${key} ${deleted ? "is deleted" : "was gone already"}.`;
+    return `Setting ${key} ${deleted ? "deleted" : "was already deleted"}.`;
   },
 });
 
@@ -34,7 +34,7 @@ export function configurationView() {
     columns: [
       { title: "Setting", kind: "text", cell: (setting) => code(setting.key) },
       { title: "Value", kind: "text", cell: (setting) => h("code", { class: "value" }, setting.value) },
-      { title: "From", cell: (setting) => (setting.from_file ? "a file" : "an operator") },
+      { title: "Set by", cell: (setting) => (setting.from_file ? "a file" : "an operator") },
       { title: "Action", kind: "actions", cell: deleteSetting },
     ],
   });

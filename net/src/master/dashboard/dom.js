@@ -242,7 +242,7 @@ function ask(what) {
       if (isOpen()) dialog.close();
     } catch (error) {
       const failure = Failure.of(error);
-      const refusal = notice("bad", failure.uncertain ? "It may or may not have been done." : failure.title, failure.message);
+      const refusal = notice("bad", failure.uncertain ? "The action may or may not have been applied." : failure.title, failure.message);
       running = false;
       if (isOpen()) draw(refusal);
       else announce(refusal);

@@ -48,7 +48,7 @@ function offer(executor) {
     Resources: amountsText(labelsUnder(executor, "quorate/has/").map(({ name, value }) => ({ name, amount: value }))),
     "Not enforced": label("unenforced"),
     Containers: label("containers"),
-    "Only for projects": labelsUnder(executor, "quorate/project=").map(({ name }) => name).join(", "),
+    "Allowed projects": labelsUnder(executor, "quorate/project=").map(({ name }) => name).join(", "),
     Isolated: label("task-users") ? `yes: tasks run as the users ${label("task-users")}` : "no: tasks run as the executor's user",
   };
 }
@@ -65,11 +65,11 @@ function drainOrUndrain({ id, name, drain }) {
     label,
     question: `${label} executor ${id} (${name})?`,
     effect: open
-      ? "It gets no new tasks. Services move where slots are free; batch tasks may finish. What still runs after an hour is stopped."
-      : "It takes tasks again.",
+      ? "The executor accepts no new tasks. Services move to free slots, and batch tasks may finish. After an hour, remaining tasks are stopped."
+      : "The executor accepts tasks again.",
     async run() {
       await call("/v1/fleet/drain", { executor: id, drain: open ? MOVING : OPEN });
-      return `Executor ${id} takes ${open ? "no new tasks" : "tasks again"}.`;
+      return `Executor ${id} accepts ${open ? "no new tasks" : "tasks again"}.`;
     },
   });
 }
@@ -85,17 +85,17 @@ function jobLinks(attempts = []) {
 const remove = ({ executor, name }) => may("write", area("executors")) && action({
   label: "Remove",
   question: `Remove executor ${executor} (${name})?`,
-  effect: "It no longer counts as lost. If it returns, it is kept out until it is undrained.",
+  effect: "The executor is no longer reported as lost. It cannot register again until you undrain it.",
   async run() {
     await call("/v1/fleet/remove", { executor });
-    return `Executor ${executor} is removed.`;
+    return `Executor ${executor} removed.`;
   },
 });
 
 /** @returns {Table<Lost>} */
 const tableOfLost = () => new Table({
   title: "Lost",
-  none: "No executor is lost.",
+  none: "No lost executors.",
   key: (row) => row.executor,
   text: (row) => `${row.executor} ${row.name} ${row.address} lost`,
   columns: [
@@ -135,7 +135,7 @@ export function executorsView() {
       { title: "Id", cell: ({ executor }) => executor.id, order: ({ executor }) => Number(executor.id) },
       { title: "State", cell: (row) => badge(...state(row)), order: (row) => state(row)[1] },
       { title: "Slots", cell: slots, order: (row) => row.slots_used / row.executor.slots },
-      { title: "Runs", kind: "text", cell: ({ executor }) => jobLinks(attempts.get(executor.id)) },
+      { title: "Jobs", kind: "text", cell: ({ executor }) => jobLinks(attempts.get(executor.id)) },
       { title: "Labels", kind: "text", cell: ({ executor }) => shorten(labels(executor)) },
       { title: "Address", cell: ({ executor }) => executor.address },
       { title: "Action", kind: "actions", cell: ({ executor }) => drainOrUndrain(executor) },
@@ -143,14 +143,14 @@ export function executorsView() {
   });
   /** @type {Table<Away>} */
   const awayTable = new Table({
-    title: "Away",
-    none: "No drained executor is away.",
+    title: "Drained and offline",
+    none: "No drained executors are offline.",
     key: (row) => row.executor,
     text: (row) => `${row.executor} ${row.name} ${row.address}`,
     columns: [
       { title: "Name", kind: "text", cell: (row) => row.name },
       { title: "Last id", cell: (row) => row.executor },
-      { title: "When it returns", cell: (row) => badge("warn", row.drain === LEAVING ? "kept out" : "drained") },
+      { title: "On reconnect", cell: (row) => badge("warn", row.drain === LEAVING ? "rejected" : "drained") },
       { title: "Address", cell: (row) => row.address },
       { title: "Action", kind: "actions", cell: (row) => drainOrUndrain({ ...row, id: row.executor }) },
     ],
@@ -188,14 +188,14 @@ export function executorView(id) {
   /** @type {Table<Attempt>} */
   const table = new Table({
     title: "Tasks",
-    none: "It runs nothing.",
+    none: "No running tasks.",
     key: (attempt) => `${attempt.job}/${attempt.number}`,
     text: (attempt) => `${attempt.job} ${attempt.number}`,
     columns: [
       { title: "Job", cell: taskLink },
       { title: "Task", kind: "number", cell: (attempt) => String(attempt.number) },
       { title: "Epoch", kind: "number", cell: (attempt) => number(attempt.epoch) },
-      { title: "Uses", cell: (attempt) => usageText(usage(attempt)) },
+      { title: "Usage", cell: (attempt) => usageText(usage(attempt)) },
     ],
   });
   return {
@@ -207,11 +207,11 @@ export function executorView(id) {
       facts({
         Name: status.executor.name,
         State: badge(...state(status)),
-        "Could not start": status.executor.unable_message,
+        "Task start error": status.executor.unable_message,
         Slots: slots(status),
         ...offer(status.executor),
-        "Asked for": usageText({ used: measured?.asked }),
-        "Machine uses": usageText({ used: measured?.used }),
+        Requested: usageText({ used: measured?.asked }),
+        "Machine usage": usageText({ used: measured?.used }),
         Address: status.executor.address,
         Labels: labels(status.executor),
         Registered: time(status.executor.registered_wall_ms),

@@ -30,7 +30,7 @@ const withCommands = (text) => text.split("`").map((piece, place) => (place % 2 
 export const hasFindings = () => Boolean(examination?.findings.length);
 
 export function verdict() {
-  if (!examination) return badge("quiet", "not examined");
+  if (!examination) return badge("quiet", "not checked yet");
 
   const { findings } = examination;
   return findings.length > 0 ? badge(tone(findings[0]), count(findings.length, "finding")) : badge("good", "healthy");
@@ -39,17 +39,17 @@ export function verdict() {
 /** One line for the views that do not have the list. @returns {Child[]} */
 export function worstFinding() {
   const [worst, ...others] = examination?.findings ?? [];
-  const more = h("a", { href: "#/cluster" }, others.length > 0 ? `What to do, and ${others.length} more` : "What to do");
+  const more = h("a", { href: "#/cluster" }, others.length > 0 ? `See all ${others.length + 1} findings` : "How to fix this");
   return worst ? [h("p", { class: `notice ${tone(worst)}` }, h("strong", {}, sentence(worst.cause)), " ", more)] : [];
 }
 
 export function findingsPanel() {
-  if (!examination) return panel("Findings", [], empty("The master has not said yet."));
+  if (!examination) return panel("Findings", [], empty("Waiting for results from the master."));
 
   const { findings, unchecked } = examination;
   const rows = findings.map((finding) => h("div", { class: "finding" },
     badge(tone(finding), tone(finding) === "warn" ? "warning" : "critical"),
     h("div", {}, h("p", {}, h("strong", {}, sentence(finding.cause))), h("p", {}, ...withCommands(sentence(finding.next))))));
   const gaps = unchecked.map((line) => h("p", { class: "finding quiet" }, `Not checked: ${line}.`));
-  return panel("Findings", [], rows.length === 0 && empty("Nothing was found."), ...rows, ...gaps);
+  return panel("Findings", [], rows.length === 0 && empty("No problems found."), ...rows, ...gaps);
 }

@@ -224,8 +224,8 @@ const isScaledToZero = (job) => job.definition.tasks === 0;
 function progress({ job, counts }) {
   const all = Object.values(counts).reduce((sum, tasks) => sum + tasks, 0);
   if (isScaledToZero(job)) return all === 0 ? "scaled to 0" : `scaled to 0, ${number(all)} stopping`;
-  if (all === 0 && job.definition.type === "JOB_TYPE_SYSTEM") return "on no executor";
-  if (all === 0) return nextRun(job) ? `next run ${nextRun(job)}` : "in its runs or steps";
+  if (all === 0 && job.definition.type === "JOB_TYPE_SYSTEM") return "not on any executor";
+  if (all === 0) return nextRun(job) ? `next run ${nextRun(job)}` : "see its runs or steps";
   const goal = isService(job.definition) ? "online" : "finished";
   const isShort = goal === "online" && phase(job) === "running" && counts.online < all;
   return gauge(counts[goal] / all, `${number(counts[goal])} of ${number(all)} ${goal}`, isShort ? "warn" : TONES[goal]);
@@ -239,7 +239,7 @@ function cancelOrDelete(job, parent) {
     return action({
       label: "Cancel",
       question: `Cancel job ${id}?`,
-      effect: "Its tasks are asked to end, and are killed if they do not. It cannot be resumed.",
+      effect: "The job's tasks get SIGTERM, and are killed if they do not exit in time. A canceled job cannot be resumed.",
       destroys: true,
       run: async () => `Job ${id} is ${word((await call("/v1/jobs/cancel", { id })).job.state)}.`,
     });
@@ -249,12 +249,12 @@ function cancelOrDelete(job, parent) {
   return action({
     label: "Delete",
     question: `Delete job ${id}?`,
-    effect: "The job and its tasks are forgotten, and their output can no longer be read.",
+    effect: "The job and its tasks are deleted, and their output can no longer be read.",
     destroys: true,
     async run() {
       await call("/v1/jobs/delete", { id });
       if (location.hash.startsWith("#/jobs/")) location.replace("#/jobs");
-      return `Job ${id} is deleted.`;
+      return `Job ${id} deleted.`;
     },
   });
 }
@@ -275,7 +275,7 @@ export function jobsView() {
   /** @type {Table<Status>} */
   const table = new Table({
     title: "Submitted",
-    none: "No jobs here. Submit one with “quorate job submit”.",
+    none: "No jobs. Submit one with “quorate job submit”.",
     key: ({ job }) => job.id,
     text: ({ job, job: { definition } }) =>
       [job.id, phase(job), healthOf(job), typeOf(definition), project(job), trouble(job), definition.container?.image, ...definition.argv]
@@ -315,12 +315,12 @@ export function jobsView() {
       if (parameter("project")) jobs = jobs.filter(({ job }) => project(job) === parameter("project"));
       if (mirror.pending) refresh();
     },
-    head: () => heading(parameter("project") ? `Jobs of project ${parameter("project")}` : "Jobs", search("Search id, command, reason")),
+    head: () => heading(parameter("project") ? `Jobs in project ${parameter("project")}` : "Jobs", search("Search id, command, reason")),
     body: () => [
       h("div", { class: "bar", role: "group", "aria-label": "State" }, ...["", ...STATES, ...RARE_STATES.filter(isOffered)].map(filter)),
       table.draw(inState(parameter("state")),
-        !may("read", area("jobs")) && badge("quiet", "only those that you may read"),
-        mirror.pending && badge("busy", "still reading…"),
+        !may("read", area("jobs")) && badge("quiet", "filtered by your permissions"),
+        mirror.pending && badge("busy", "still loading…"),
         !mirror.live && badge("warn", "new jobs may appear late")),
     ],
   };
@@ -369,7 +369,7 @@ export function jobView(id) {
   /** @type {Table<typeof tasks[0]>} */
   const table = new Table({
     title: "Tasks",
-    none: "It has no tasks.",
+    none: "No tasks.",
     pageRows: 10,
     key: (task) => String(task.number),
     text: (task) => `${task.number} ${word(task.state)} ${task.waits} ${lastEnd(task)}`,
@@ -378,13 +378,13 @@ export function jobView(id) {
       { title: "State", cell: (task) => stateBadge(word(task.state)), order: (task) => task.state },
       { title: "Version", kind: "number", optional: true, cell: (task) => task.version > 0 && String(task.version) },
       { title: "Since", cell: (task) => time(task.since_wall_ms) },
-      { title: "Uses", optional: true, cell: (task) => task.uses },
+      { title: "Usage", optional: true, cell: (task) => task.uses },
       { title: "Executor", cell: (task) => executorOf(task) !== "0" && linkToExecutor(executorOf(task)) },
       { title: "Ports", optional: true, cell: (task) => details.addresses(task) },
       { title: "Starts", kind: "number", cell: (task) => number(task.starts) },
       { title: "Failures", kind: "number", cell: (task) => number(task.failures_total), order: (task) => task.failures_total },
-      { title: "Why it waits or stops", kind: "text", optional: true, cell: (task) => task.waits || task.stopping },
-      { title: "Last end", kind: "text", optional: true, cell: lastEnd },
+      { title: "Reason", kind: "text", optional: true, cell: (task) => task.waits || task.stopping },
+      { title: "Last exit", kind: "text", optional: true, cell: lastEnd },
       {
         title: "Output",
         kind: "actions",
@@ -402,7 +402,7 @@ export function jobView(id) {
   async function readTasks(from_task, limit) {
     status = await readPage(from_task, limit);
     const reasons = new Map(status.waiting.flatMap(({ tasks, reason, next_ms }) =>
-      tasks.map((task) => [task, next_ms === "0" ? reason : `${reason}; next try in ${duration(Math.max(1000, Number(next_ms)))}`])));
+      tasks.map((task) => [task, next_ms === "0" ? reason : `${reason}; retrying in ${duration(Math.max(1000, Number(next_ms)))}`])));
     const uses = new Map(status.job.usage.map((usage) => [usage.attempt.number, usageText(usage)]));
     return status.tasks.map((task) => ({ ...task, waits: reasons.get(task.number) ?? "", uses: uses.get(task.number) ?? "" }));
   }
@@ -433,12 +433,12 @@ export function jobView(id) {
     body() {
       const { job } = status;
       return [
-        trouble(job) && notice("bad", job.message ? "Why it failed:" : "What is wrong:", trouble(job)),
-        ...status.waiting.filter((waiting) => waiting.tasks.length === 0).map(({ reason }) => notice("warn", "Why it waits:", reason)),
+        trouble(job) && notice("bad", job.message ? "Failure reason:" : "Problem:", trouble(job)),
+        ...status.waiting.filter((waiting) => waiting.tasks.length === 0).map(({ reason }) => notice("warn", "Waiting:", reason)),
         facts({
           State: stateBadge(phase(job)),
           Health: healthBadge(job),
-          Type: `${typeOf(job.definition)}, ${count(job.definition.slots_per_task || 1, "slot")} for each task`,
+          Type: `${typeOf(job.definition)}, ${count(job.definition.slots_per_task || 1, "slot")} per task`,
           Tasks: taskCounts(status),
           ...details.facts(status, tasks),
           ...options(job.definition),

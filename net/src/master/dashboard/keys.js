@@ -45,7 +45,7 @@ const keyLink = (key) => link("keys", key, code(shorten(readable(key))));
 /** @param {Lease} lease */
 function timeLeft({ TTL = "0", grantedTTL }) {
   const [left, granted] = [Number(TTL) * 1000, Number(grantedTTL) * 1000];
-  return left < 0 ? "ended" : gauge(left / granted, `${duration(left)} of ${duration(granted)}`);
+  return left < 0 ? "expired" : gauge(left / granted, `${duration(left)} of ${duration(granted)}`);
 }
 
 /** @param {string} key in base64 */
@@ -55,12 +55,12 @@ const mayWrite = (key) => may("write", single(atob(key)));
 const deleteKey = (key) => !atob(key).startsWith("/_frame/") && mayWrite(key) && action({
   label: "Delete",
   question: `Delete key ${readable(key)}?`,
-  effect: "Only this key is deleted. Whoever watches it is told.",
+  effect: "Only this key is deleted. Its watchers are notified.",
   destroys: true,
   async run() {
     const { deleted } = await call("/v3/kv/deleterange", { key });
     if (location.hash.startsWith("#/keys/")) location.replace("#/keys");
-    return `Key ${shorten(readable(key))} ${deleted ? "is deleted" : "was gone already"}.`;
+    return `Key ${shorten(readable(key))} ${deleted ? "deleted" : "was already deleted"}.`;
   },
 });
 
@@ -68,12 +68,12 @@ const deleteKey = (key) => !atob(key).startsWith("/_frame/") && mayWrite(key) &&
 const revoke = (ID, lease) => lease && (lease.keys ?? []).every(mayWrite) && action({
   label: "Revoke",
   question: `Revoke lease ${leaseName(ID)}?`,
-  effect: "All its keys are deleted, and a lock that is held with it is released.",
+  effect: "All keys attached to the lease are deleted, and any lock that uses the lease is released.",
   destroys: true,
   async run() {
     await call("/v3/lease/revoke", { ID });
     if (location.hash.startsWith("#/leases/")) location.replace("#/leases");
-    return `Lease ${leaseName(ID)} is revoked.`;
+    return `Lease ${leaseName(ID)} revoked.`;
   },
 });
 
@@ -105,7 +105,7 @@ export function keysView() {
   /** @type {Table<Item>} */
   const table = new Table({
     title: "Stored",
-    none: "No keys here.",
+    none: "No keys.",
     key: (item) => item.key,
     text: (item) => readable(item.key),
     columns: [
@@ -127,7 +127,7 @@ export function keysView() {
     },
     head: () => heading("Keys", search("Prefix, such as /registry/", "prefix"), search("Search these keys")),
     body: () => [
-      table.draw(items, !may("read", under(keyOf(prefix))) && badge("quiet", "only those that you may read"), extent.draw(items.length)),
+      table.draw(items, !may("read", under(keyOf(prefix))) && badge("quiet", "filtered by your permissions"), extent.draw(items.length)),
     ],
   };
 }
@@ -156,10 +156,10 @@ export function keyView(key) {
         Size: size(atob(item.value ?? "").length),
         Version: number(item.version),
         Created: `at revision ${number(item.create_revision)}`,
-        Changed: `at revision ${number(item.mod_revision)}`,
+        Modified: `at revision ${number(item.mod_revision)}`,
         Lease: leaseLink(item.lease),
       }),
-      panel("Value", [value.length > VALUE_SHOWN_CHARACTERS && h("span", { class: "quiet" }, "Only its beginning is shown.")],
+      panel("Value", [value.length > VALUE_SHOWN_CHARACTERS && h("span", { class: "quiet" }, "Truncated for display.")],
         value ? h("pre", { tabindex: 0 }, value.slice(0, VALUE_SHOWN_CHARACTERS)) : empty("The value is empty.")),
     ],
   };
@@ -206,7 +206,7 @@ export function leaseView(ID) {
   /** @type {Table<string>} */
   const table = new Table({
     title: "Keys",
-    none: "No key goes with this lease.",
+    none: "No keys are attached to this lease.",
     key: (key) => key,
     text: readable,
     columns: [{ title: "Key", kind: "text", cell: keyLink }],
@@ -214,10 +214,10 @@ export function leaseView(ID) {
   return {
     async load() {
       const reply = await call("/v3/lease/timetolive", { ID, keys: true });
-      if (Number(reply.TTL) < 0) throw new Failure(Code.NOT_FOUND, "The lease has ended, or was never granted.");
+      if (Number(reply.TTL) < 0) throw new Failure(Code.NOT_FOUND, "The lease has expired, was revoked, or never existed.");
       lease = reply;
     },
-    head: () => heading(`Lease ${name}`, search("Search its keys"), revoke(ID, lease)),
+    head: () => heading(`Lease ${name}`, search("Search attached keys"), revoke(ID, lease)),
     body: () => [facts({ "Time left": timeLeft(lease), "Decimal id": ID }), table.draw(lease.keys ?? [])],
   };
 }
@@ -226,14 +226,14 @@ export function leaseView(ID) {
 export function watchesView() {
   /** @type {Table<Master>} */
   const table = new Table({
-    title: "Served by each master",
-    none: "This master knows no members yet.",
+    title: "Watches per master",
+    none: "This master has no member list yet.",
     key: ({ member }) => member.id,
     text: ({ member }) => `master ${member.id} ${member.client_address}`,
     columns: [
       { title: "Master", cell: ({ member }) => member.id },
       { title: "Address", cell: ({ member }) => member.client_address },
-      { title: "Watches", kind: "number", cell: (master) => (master.status ? number(master.watches) : badge("bad", "away")) },
+      { title: "Watches", kind: "number", cell: (master) => (master.status ? number(master.watches) : badge("bad", "unreachable")) },
       { title: "Streams", kind: "number", cell: (master) => master.status && number(master.watch_streams) },
     ],
   });

@@ -56,10 +56,10 @@ export function loginForm(why) {
   return h("form", { class: "panel login", onsubmit },
     h("h1", {}, "Log in"),
     h("p", { class: "quiet" }, why.replace(NO_USER, (_, first) => first.toUpperCase())),
-    unended && notice("warn", "The masters could not end your last token, which stays valid until it expires.", unended),
+    unended && notice("warn", "Your previous token could not be revoked. It stays valid until it expires.", unended),
     h("label", {}, "User", h("input", { id: "user", name: "user", autocomplete: "username", autocapitalize: "none", required: true })),
     h("label", {}, "Password", h("input", { name: "password", type: "password", autocomplete: "current-password" })),
-    refusal && h("div", { role: "alert" }, notice("bad", "Not logged in.", refusal)),
+    refusal && h("div", { role: "alert" }, notice("bad", "Login failed.", refusal)),
     h("button", { class: "primary busy" }, "Log in"));
 }
 

@@ -64,7 +64,7 @@ class Poller {
   async #read() {
     const begun = performance.now();
     const overdue = setTimeout(() => {
-      this.failure ??= new Failure(Code.NO_ANSWER, `${location.host} has not answered yet.`);
+      this.failure ??= new Failure(Code.NO_ANSWER, `${location.host} has not responded yet.`);
       draw();
     }, OVERDUE_MS);
     this.#busy = true;
@@ -108,7 +108,7 @@ const offered = () => ROUTES.filter((route) => !areRightsKnown || mayOpen(route)
 /** Loads a view, unless the masters would refuse that. @param {Route} route @param {View} view @param {AbortSignal} signal */
 async function loadView(route, view, signal) {
   if (!areRightsKnown) await loadRights();
-  if (!mayOpen(route)) throw new Failure(Code.DENIED, `This view needs a right to read ${route.needs?.what}. “Users” shows your rights.`);
+  if (!mayOpen(route)) throw new Failure(Code.DENIED, `This view requires read access to ${route.needs?.what}. See “Users” for your permissions.`);
   await view.load?.(signal);
 }
 
@@ -147,7 +147,7 @@ function navigate() {
 }
 
 /** @param {Poller} poller */
-const age = ({ loadedAt }) => (loadedAt ? ` What you see is from ${time(loadedAt)}.` : "");
+const age = ({ loadedAt }) => (loadedAt ? ` Showing data from ${time(loadedAt)}.` : "");
 
 /** @returns {Child[]} */
 function banners() {
@@ -168,7 +168,7 @@ function content() {
     view.head(),
     failure && !inBanner && h("div", { role: "alert" }, notice("bad", failure.title + age(poller), failure.message)),
     poller === frame && !failure && !areRightsKnown && access.failure
-      && notice("warn", "Your rights cannot be read, so no action is offered.", access.failure.message),
+      && notice("warn", "Your permissions could not be loaded, so actions are hidden.", access.failure.message),
     ...(loadedAt ? view.body() : [!failure && empty("Loading…")]),
   ];
 }
@@ -183,7 +183,7 @@ function account() {
     draw();
   };
   return [
-    frame.loadedAt > 0 && (frame.failure ? badge("bad", "old data") : verdict()),
+    frame.loadedAt > 0 && (frame.failure ? badge("bad", "stale data") : verdict()),
     !mustLogIn() && overview.user && h("bdi", {}, overview.user),
     !mustLogIn() && hasToken() && button("Log out", logOut),
     button(`Theme: ${theme}`, nextTheme),

@@ -115,7 +115,7 @@ export function migrationView() {
     },
     head: () => heading("Migration", search("Search task, source, worker")),
     body: () => [
-      tables.subtasks.draw(rows, extent.more && badge("quiet", `of the first ${number(statuses.length)} sources`)),
+      tables.subtasks.draw(rows, extent.more && badge("quiet", `from the first ${number(statuses.length)} sources`)),
       tables.sources.draw(statuses, extent.draw(statuses.length), statuses.length > 0 && rebalance()),
       tables.workers.draw(workers, workerExtent.draw(workers.length)),
     ],

@@ -56,7 +56,7 @@ export class Output {
       const bytes = await this.#read();
       this.#version = version;
       this.#readAt = this.epoch || task.executor === "0" || hasEnded(task) ? Infinity : performance.now() + bytes / OUTPUT_BYTES_PER_MS;
-      this.#note = bytes ? "" : "The task has written nothing.";
+      this.#note = bytes ? "" : "The task has produced no output.";
     } catch (error) {
       this.#note = `The output cannot be read: ${Failure.of(error).message}`;
     }
@@ -96,7 +96,7 @@ export class Output {
     const earlier = this.#earlier.map(({ epoch, placed_wall_ms, end }) => [epoch, `${time(placed_wall_ms)}: ${end.slice(0, 40)}`]);
     // A task remembers only its last attempts, and the chosen one may have become too old.
     if (this.epoch && !earlier.some(([epoch]) => epoch === this.epoch)) earlier.push([this.epoch, `Epoch ${this.epoch}`]);
-    return earlier.length > 0 && chooser("Attempt", "attempt", [["", "Newest attempt"], ...earlier]);
+    return earlier.length > 0 && chooser("Attempt", "attempt", [["", "Latest attempt"], ...earlier]);
   }
 
   draw() {

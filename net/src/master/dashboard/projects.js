@@ -33,11 +33,11 @@ const linkToJobs = ({ project: { name } }) =>
 const deleteProject = ({ project: { name }, used }) => isUnlimited && used.length === 0 && action({
   label: "Delete",
   question: `Delete project ${name}?`,
-  effect: "No job can name it any more. All its jobs must have ended.",
+  effect: "Jobs can no longer use this project. All of its jobs must have ended first.",
   destroys: true,
   async run() {
     await call("/v1/job-control/change-registry", { delete_project: name });
-    return `Project ${name} is deleted.`;
+    return `Project ${name} deleted.`;
   },
 });
 
@@ -64,15 +64,15 @@ export function projectsView() {
   /** @type {Table<Status>} */
   const projects = new Table({
     title: "Projects",
-    none: "No projects. Make one with “quorate project set”.",
+    none: "No projects. Create one with “quorate project set”.",
     key: ({ project }) => project.name,
     text: ({ project }) => project.name,
     columns: [
       { title: "Project", kind: "text", cell: linkToJobs, order: ({ project }) => project.name },
       { title: "Priority", kind: "number", cell: ({ project }) => String(project.priority), order: ({ project }) => project.priority },
       { title: "Preemptible", cell: ({ project }) => (preemptible.has(project.name) ? "yes" : "no") },
-      { title: "Use of its quota", kind: "text", cell: (status) => lines(quotas(status)) || "no quota" },
-      { title: "Other use", kind: "text", cell: (status) => amountsText(usedWithoutQuota(status)) },
+      { title: "Quota usage", kind: "text", cell: (status) => lines(quotas(status)) || "no quota" },
+      { title: "Other usage", kind: "text", cell: (status) => amountsText(usedWithoutQuota(status)) },
       { title: "Action", kind: "actions", cell: deleteProject },
     ],
   });
@@ -85,7 +85,7 @@ export function projectsView() {
     text: (type) => [type.name, ...type.argv].join(" "),
     columns: [
       { title: "Type", kind: "text", cell: (type) => type.name },
-      { title: "Program", kind: "text", cell: (type) => code(type.argv.join(" ")) },
+      { title: "Command", kind: "text", cell: (type) => code(type.argv.join(" ")) },
     ],
   });
 

@@ -27,11 +27,11 @@ function drainOrUndrain({ participant, name, draining }) {
     label,
     question: `${label} query node ${participant} (${name})?`,
     effect: draining
-      ? "It takes segments again."
-      : "It gets no new segments. Those that it has move where there is room; it serves each until another node has loaded it.",
+      ? "The node accepts segments again."
+      : "Segments move to nodes with free memory. This node accepts no new segments, and serves each current one until it has moved.",
     async run() {
       await call("/v2/query-nodes/drain", { participant, undo: draining });
-      return `Query node ${participant} takes ${draining ? "segments again" : "no new segments"}.`;
+      return `Query node ${participant} accepts ${draining ? "segments again" : "no new segments"}.`;
     },
   });
 }
@@ -53,7 +53,7 @@ export class QueryNodes {
       { title: "State", cell: (row) => badge(...state(row)), order: (row) => state(row)[1] },
       { title: "Memory", cell: (row) => gauge(share(row), `${size(row.used_bytes)} of ${size(row.memory_bytes)}`), order: share },
       { title: "Segments", kind: "number", cell: (row) => number(row.segments), order: (row) => Number(row.segments) },
-      { title: "Yet to load", kind: "number", optional: true, cell: (row) => row.loading !== "0" && number(row.loading) },
+      { title: "Loading", kind: "number", optional: true, cell: (row) => row.loading !== "0" && number(row.loading) },
       { title: "Address", kind: "text", optional: true, cell: (row) => row.address },
       { title: "Action", kind: "actions", cell: drainOrUndrain },
     ],
@@ -72,8 +72,8 @@ export class QueryNodes {
   }
 
   warning() {
-    const title = `Too few copies of ${count(this.#lacking, "segment")}.`;
-    return this.#lacking > 0 && notice("warn", title, "No further query node has room. Add or undrain one, or load fewer replicas.");
+    const title = `Too few replicas of ${count(this.#lacking, "segment")}.`;
+    return this.#lacking > 0 && notice("warn", title, "No other query node has capacity. Add or undrain a node, or load fewer replicas.");
   }
 
   draw() {

@@ -24,7 +24,7 @@ const TONES = { growing: "busy", sealed: "warn", flushing: "warn", flushed: "goo
 const seal = ({ name }) => may("write", area("collections")) && action({
   label: "Seal",
   question: `Seal the growing segments of ${name}?`,
-  effect: "They get no more room, and are flushed soon. New rows go to new segments.",
+  effect: "Sealed segments accept no new reservations and are flushed soon. New rows go to new segments.",
   async run() {
     for (let sealed = 0; ; ) {
       const reply = await call("/v1/segments/seal", { collection: name });
@@ -52,7 +52,7 @@ export function segmentsView(name) {
   /** @type {Table<Collection>} */
   const collectionTable = new Table({
     title: "Collections",
-    none: "No collections. Make one with “quorate collection create”.",
+    none: "No collections. Create one with “quorate collection create”.",
     pageRows: 10,
     key: (row) => row.id,
     text: (row) => `${row.name} ${row.description}`,
@@ -60,14 +60,14 @@ export function segmentsView(name) {
       { title: "Collection", kind: "text", cell: (row) => link("segments", row.name), order: (row) => row.name },
       { title: "Channels", kind: "number", cell: (row) => number(row.channels) },
       { title: "Description", kind: "text", cell: (row) => (name ? row.description : shorten(row.description)) },
-      { title: "Rows of a full segment", kind: "number", cell: (row) => number(row.segment_rows) },
+      { title: "Max rows per segment", kind: "number", cell: (row) => number(row.segment_rows) },
       { title: "Action", kind: "actions", cell: seal },
     ],
   });
   /** @type {Table<Segment>} */
   const segmentTable = new Table({
     title: "Segments",
-    none: "No segments. One is opened when somebody asks for room for rows.",
+    none: "No segments. A segment is created when a proxy reserves space for rows.",
     key: (row) => row.id,
     text: (row) => `${row.id} ${owner(row)} ${word(row.state)} ${places.servers(row).text}`,
     columns: [
@@ -84,7 +84,7 @@ export function segmentsView(name) {
         order: share,
       },
       { title: "Rows", kind: "number", cell: (row) => number(row.rows), order: (row) => Number(row.rows) },
-      { title: "Room given out", kind: "number", cell: (row) => number(row.rooms.reduce((sum, room) => sum + Number(room.rows), 0)) },
+      { title: "Reserved rows", kind: "number", cell: (row) => number(row.rooms.reduce((sum, room) => sum + Number(room.rows), 0)) },
       { title: "Opened", cell: (row) => timeOf(row.opened) },
     ],
   });

@@ -31,7 +31,7 @@ export function subtaskActions({ task, source, expected, observed, status }, may
     label,
     question: mayHaveOthers ? `${label} task ${task}?` : `${label} task ${task} on ${source}?`,
     effect,
-    choice: mayHaveOthers ? { label: "On", options: [`source ${source}`, ALL_SOURCES] } : undefined,
+    choice: mayHaveOthers ? { label: "Apply to", options: [`source ${source}`, ALL_SOURCES] } : undefined,
     destroys: label === "Stop",
     run: (where) => change({ control_task: { action: stageAction(label), task, sources: where === ALL_SOURCES ? [] : [source] } }),
   });
@@ -39,9 +39,9 @@ export function subtaskActions({ task, source, expected, observed, status }, may
   const isOpen = observed?.stage !== "STAGE_FINISHED";
   const isHeld = expected === "STAGE_PAUSED" || observed?.stage === "STAGE_PAUSED";
   return [
-    isOpen && isHeld && !status.source.disabled && control("Resume", "It goes on at its checkpoint."),
-    isOpen && expected === "STAGE_RUNNING" && control("Pause", "Nothing is copied, and no error is retried, until it is resumed."),
-    control("Stop", "The cluster forgets it. The target and its checkpoint stay; to go on, start the task again from its file."),
+    isOpen && isHeld && !status.source.disabled && control("Resume", "The task resumes from its checkpoint."),
+    isOpen && expected === "STAGE_RUNNING" && control("Pause", "Copying and automatic retries stop until you resume the task."),
+    control("Stop", "The task is deleted. The target and its checkpoint are kept, so you can continue by starting the task from its file."),
   ];
 }
 
@@ -53,7 +53,7 @@ export function transfer({ source: { config: { name } }, bound, subtasks }, work
   return takers.length > 0 && !hasDump && !bound?.releasing && offer({
     label: "Transfer",
     question: `Transfer source ${name}?`,
-    effect: "Its subtasks stop, and go on at their checkpoints on the other worker.",
+    effect: "The source's subtasks stop, and resume from their checkpoints on the new worker.",
     choice: { label: "To worker", options: takers.map(({ worker }) => worker.name) },
     run: (worker) => change({ transfer: { name, worker } }),
   });
@@ -75,7 +75,7 @@ export function deleteSource({ source: { config: { name }, relay_follows }, subt
   return subtasks.length === 0 && (relay_follows || relays.length === 0) && offer({
     label: "Delete",
     question: `Delete source ${name}?`,
-    effect: "The cluster forgets its settings and its password. Its worker becomes free.",
+    effect: "The source's settings and password are deleted. Its worker becomes free.",
     destroys: true,
     async run() {
       const outcome = await change({ delete: { name } });
@@ -96,20 +96,20 @@ export function relayActions({ source: { config: { name }, relay }, relays }) {
     run: () => change({ relay: { action: stageAction(verb), source: name } }),
   });
 
-  if (relay === "STAGE_UNSPECIFIED") return [control("Start", "The worker that has the source keeps its newest part on its own disk.")];
+  if (relay === "STAGE_UNSPECIFIED") return [control("Start", "The source's worker stores recent changes in a local relay log.")];
 
   const hasFailed = relays.some((worker) => worker.relay_observed?.error);
   return [
-    (relay === "STAGE_PAUSED" || hasFailed) && control("Resume", "It goes on where it was."),
-    relay === "STAGE_RUNNING" && control("Pause", "Its copy stays, and does not grow."),
-    control("Stop", "Its copy is deleted on every worker."),
+    (relay === "STAGE_PAUSED" || hasFailed) && control("Resume", "The relay resumes from its last position."),
+    relay === "STAGE_RUNNING" && control("Pause", "The relay stops fetching changes. The relay log is kept."),
+    control("Stop", "The relay log is deleted on every worker."),
   ];
 }
 
 export const rebalance = () => offer({
   label: "Rebalance",
   question: "Rebalance the sources?",
-  effect: "Up to 16 sources move to the workers that were chosen for them, or that run their relays. A move interrupts the subtasks.",
+  effect: "Up to 16 sources move to their preferred workers, or to workers that run their relays. Their subtasks are interrupted.",
   run: () => change({ rebalance: {} }),
 });
 
@@ -117,7 +117,7 @@ export const rebalance = () => offer({
 export const removeWorker = ({ worker: { name }, stage }) => stage === "WORKER_STAGE_OFFLINE" && offer({
   label: "Remove",
   question: `Remove worker ${name}?`,
-  effect: "Its relay is stopped, and a load whose dump it has starts over elsewhere.",
+  effect: "The worker's relay is stopped. If the worker holds the dump for an initial load, that load restarts on another worker.",
   destroys: true,
   run: () => change({ remove_worker: name }),
 });

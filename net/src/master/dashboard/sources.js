@@ -69,7 +69,7 @@ export const sourceFacts = (status) => facts({
   Upstream: code(upstream(status)),
   Worker: holder(status),
   Epoch: status.bound && number(status.bound.epoch),
-  "Chosen worker": status.source.home,
+  "Preferred worker": status.source.home,
   Relay: status.source.relay_follows && "follows the source from worker to worker",
 });
 
@@ -117,7 +117,7 @@ export const workerTable = () => new Table({
     { title: "State", cell: ({ stage }) => badge(WORKER_TONES[word(stage)] ?? "quiet", word(stage)), order: ({ stage }) => stage },
     { title: "Source", cell: ({ source }) => sourceLink(source) },
     { title: "Relays", optional: true, cell: ({ worker }) => sourceLink(worker.relay) },
-    { title: "Had last", optional: true, cell: ({ worker, source }) => !source && sourceLink(worker.last_source) },
+    { title: "Previous source", optional: true, cell: ({ worker, source }) => !source && sourceLink(worker.last_source) },
     { title: "Address", kind: "text", optional: true, cell: ({ worker }) => worker.address },
     { title: "Action", kind: "actions", cell: removeWorker },
   ],

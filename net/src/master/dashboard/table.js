@@ -137,8 +137,8 @@ export class Extent {
       this.pages += 1;
       refresh();
     };
-    const words = h("p", { class: "quiet" }, `Only the first ${number(read)} are read and searched.`);
-    return this.more && h("div", { class: "bar" }, words, button("Read more", extend));
+    const words = h("p", { class: "quiet" }, `Only the first ${number(read)} items are loaded and searched.`);
+    return this.more && h("div", { class: "bar" }, words, button("Load more", extend));
   }
 
   /** @template Item @param {(last: Item | undefined) => Promise<[Item[], boolean]>} page the items after one, and whether more follow */

@@ -69,12 +69,12 @@ export class Ticks {
     key: (row) => row.of,
     text: (row) => `${row.of} ${row.culprit} ${isStuck(row) ? "stuck" : ""}`,
     columns: [
-      { title: "Of", cell: (row) => row.of },
+      { title: "Role", cell: (row) => row.of },
       { title: "State", optional: true, cell: (row) => isStuck(row) && badge("bad", "stuck") },
       { title: "Tick", cell: (row) => timeOf(row.tick) || "none yet" },
       { title: "Lag", kind: "number", cell: (row) => isInUse(row) && lag(row) },
       { title: "Registered", kind: "number", cell: (row) => number(row.registered) },
-      { title: "Waits for", kind: "text", cell: (row) => row.culprit },
+      { title: "Waiting for", kind: "text", cell: (row) => row.culprit },
     ],
   });
 

@@ -52,8 +52,8 @@ export function usersView() {
     columns: [
       { title: "User", kind: "text", cell: ({ name }) => h("span", {}, h("bdi", {}, name), name === access.caller && " (you)") },
       { title: "Roles", kind: "text", cell: (user) => user.roles.join(", ") },
-      { title: "Logs in with", cell: (user) => (user.password_hash ? "password or certificate" : "certificate") },
-      { title: "Own limits", kind: "text", optional: true, cell: (user) => user.limits && limitsText(user.limits) },
+      { title: "Authentication", cell: (user) => (user.password_hash ? "password or certificate" : "certificate") },
+      { title: "Custom limits", kind: "text", optional: true, cell: (user) => user.limits && limitsText(user.limits) },
     ],
   });
 
@@ -66,7 +66,7 @@ export function usersView() {
     text: (role) => [role.name, ...rights(role)].join(" "),
     columns: [
       { title: "Role", kind: "text", cell: (role) => role.name },
-      { title: "Rights", kind: "text", cell: (role) => lines(rights(role).map(code)) || "none" },
+      { title: "Permissions", kind: "text", cell: (role) => lines(rights(role).map(code)) || "none" },
     ],
   });
 
@@ -74,13 +74,13 @@ export function usersView() {
     async load() {
       access = await call("/v1/users/list");
     },
-    head: () => heading("Users", search("Search user, role, right")),
+    head: () => heading("Users", search("Search user, role, permission")),
     body: () => [
       facts({
-        Rights: access.settings.enabled ? badge("good", "checked") : badge("warn", "not checked"),
-        "Limits of a user": limitsText(access.settings.user_limits),
-        "Limits of an address": limitsText(access.settings.address_limits),
-        "Audit log": `${access.settings.audits_keys ? "with" : "without"} changes of keys`,
+        "Access control": access.settings.enabled ? badge("good", "enabled") : badge("warn", "disabled"),
+        "Limits per user": limitsText(access.settings.user_limits),
+        "Limits per address": limitsText(access.settings.address_limits),
+        "Audit log": `${access.settings.audits_keys ? "includes" : "excludes"} key writes`,
       }),
       users.draw(access.users),
       roles.draw(access.roles),

@@ -106,8 +106,8 @@ export class Versions {
     });
 
     const unknown = ["version", "from"].map(parameter).find((version) => version && !this.#all.includes(Number(version)));
-    return panel("Definition", this.#choosers(),
-      unknown && notice("warn", `The job keeps no version ${unknown}.`),
-      rows.length > 0 ? h("dl", { class: "fields" }, ...rows) : empty("Nothing differs."));
+    return panel("Specification", this.#choosers(),
+      unknown && notice("warn", `Version ${unknown} of this job is not retained.`),
+      rows.length > 0 ? h("dl", { class: "fields" }, ...rows) : empty("No differences."));
   }
 }

@@ -30,7 +30,7 @@ type Propose = fn(&State, ClusterTime, &mut Variant) -> Option<FullCommand>;
 
 /// The commands of masters, by the names that seeds use.
 #[rustfmt::skip]
-pub(crate) const OF_MASTERS: [(&str, Propose); 17] = [
+pub(crate) const OF_MASTERS: [(&str, Propose); 18] = [
     ("place", |_, _, _| Some(Command::Place.into())),
     ("report", |state, _, it| report(state, it).map(Into::into)),
     ("refuse-attempt", |state, _, it| {
@@ -52,6 +52,7 @@ pub(crate) const OF_MASTERS: [(&str, Propose); 17] = [
     ("compact-keys", |_, _, it| Some(Command::CompactKeys { revision: Revision(it.number(16) + 1) }.into())),
     ("tend-catalog", |_, _, _| Some(AddedCommand::TendCatalog.into())),
     ("place-segments", |_, _, _| Some(AddedCommand::PlaceSegments.into())),
+    ("renew-early", |state, _, it| Some(AddedCommand::renew_key_leases(state.key_leases().map(|lease| lease.id).collect(), it.among([true, false])).into())),
 ];
 
 /// What the first byte of a step chooses. All other values ask for a request.

@@ -42,3 +42,7 @@ pub(crate) const ENGINES: [&str; 2] = ["flow-0", "flow-1"];
 pub(crate) const BACKLOG: &str = "backlog";
 /// The key with the secret of that website.
 pub(crate) const SITE_SECRET: &str = "site-secret";
+
+/// A `KeepAlive` step with a higher `luck` than this belongs to a client that only holds a lease. The difference
+/// is the TTL in seconds.
+pub(crate) const HOLDER_LUCK: u32 = u32::MAX - 3_600;

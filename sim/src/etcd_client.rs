@@ -1,6 +1,9 @@
 //! A simulated client of etcd's API: registers, sets, transactions, leases, and a lock that fences its writes.
 
-use crate::{agreed::CHOSEN_IDS, plan::EtcdStep};
+use crate::{
+    agreed::{CHOSEN_IDS, HOLDER_LUCK},
+    plan::EtcdStep,
+};
 use bytes::Bytes;
 use quorate_core::random::Rng;
 use quorate_proto::{
@@ -67,6 +70,10 @@ impl EtcdClient {
     /// The request for a step. `value` is written nowhere else.
     pub(crate) fn request(&mut self, name: &str, value: &Bytes, step: EtcdStep, luck: u32) -> Option<Ask> {
         let (draws, id) = (&mut Rng::new(luck.into(), 0), self.lease);
+        if step == EtcdStep::KeepAlive && luck > HOLDER_LUCK {
+            return Some(self.hold_lease((luck - HOLDER_LUCK).into()).into());
+        }
+
         let own = format!("lock/{name}");
         let puts = |count: i64, value: &Bytes| {
             let put = |member| PutRequest {
@@ -122,6 +129,14 @@ impl EtcdClient {
             }
         };
         Some(if !request.only_reads() && one_in(draws, 4) { request.once().into() } else { request.into() })
+    }
+
+    /// Renews its lease, or asks for a new one.
+    fn hold_lease(&self, ttl: i64) -> pb::KeysRequest {
+        match self.lease {
+            0 => LeaseGrantRequest { ttl, id: 0 }.into(),
+            id => LeaseKeepAliveRequest { id }.into(),
+        }
     }
 
     /// A revision about its last one: it may be compacted, or still to come.

@@ -210,7 +210,9 @@ fn of_command(command: &AddedCommand) -> Command {
             Command::Catalog { request: Box::new(of_request(request)), at: *at }
         }
         AddedCommand::NoteBackup | AddedCommand::EndLogin(_) => Command::ForgetJobs { jobs: Vec::new() },
-        AddedCommand::FreeCompacted => Command::ForgetJobs { jobs: Vec::new() },
+        AddedCommand::FreeCompacted | AddedCommand::RenewKeyLeases { .. } => {
+            Command::ForgetJobs { jobs: Vec::new() }
+        }
         AddedCommand::PutBatch(batch) => {
             Command::Keys { request: Box::new(of_puts(&batch.puts)), once: false }
         }

@@ -89,6 +89,9 @@ pub const V2_LEVEL: u32 = 10;
 /// From this level on, entries and sessions hold a digest of each request, by which a reused request id is refused.
 pub const REQUEST_DIGESTS_LEVEL: u32 = 11;
 
+/// From this level on, a leader can acknowledge the keep-alive of a key lease before it is committed.
+pub const EARLY_RENEWALS_LEVEL: u32 = 11;
+
 /// Masters whose programs know this level compare their histories, whatever the level of their cluster is.
 pub const HISTORIES_LEVEL: u32 = 11;
 

@@ -451,6 +451,10 @@ pub const KEY_LEASE_TTL: (i64, i64) = (2, 9_000_000_000);
 pub const KEY_LEASE_GRACE_MS: u64 = 3_000;
 /// While there are leases of keys, the log gets an entry at least so often, in milliseconds.
 pub const KEY_LEASE_CLOCK_MS: u64 = 5_000;
+/// After a commit has taken this long, keep-alives are acknowledged without waiting for a commit.
+pub const SLOW_COMMIT: Duration = Duration::from_millis(500);
+/// Keep-alives wait for their commit again when no commit has been slow for this long.
+pub const SLOW_COMMIT_MEMORY: Duration = Duration::from_secs(15);
 /// Leases and keys after which one entry ends no further lease.
 pub const EXPIRED_KEYS: usize = 2_048;
 /// The name of a member with its URLs, in bytes.

@@ -26,6 +26,7 @@ mod tag {
     pub(super) const END_LOGIN: u16 = 305;
     pub(super) const PUT_BATCH: u16 = 320;
     pub(super) const FREE_COMPACTED: u16 = 321;
+    pub(super) const RENEW_KEY_LEASES: u16 = 322;
 }
 
 /// Returns the tag and the payload of a command.
@@ -55,6 +56,7 @@ pub(super) fn encode(header: &Header, caller: Option<&pb::Caller>, command: &Add
         AddedCommand::NoteBackup => (tag::NOTE_BACKUP, pack(&front)),
         AddedCommand::EndLogin(request) => (tag::END_LOGIN, pack(&(front, message(request)))),
         AddedCommand::FreeCompacted => (tag::FREE_COMPACTED, pack(&front)),
+        AddedCommand::RenewKeyLeases { ids, early } => (tag::RENEW_KEY_LEASES, pack(&(front, ids, early))),
         AddedCommand::PutBatch(batch) => (tag::PUT_BATCH, pack(&(front, message(batch)))),
     }
 }
@@ -95,6 +97,9 @@ pub(super) fn decode(tag: u16, payload: &Bytes) -> Result<(Header, FullCommand),
         tag::NOTE_BACKUP => |fields| unpack(fields).map(|()| AddedCommand::NoteBackup),
         tag::END_LOGIN => |fields| parse_message(unpack(fields)?).map(AddedCommand::EndLogin),
         tag::FREE_COMPACTED => |fields| unpack(fields).map(|()| AddedCommand::FreeCompacted),
+        tag::RENEW_KEY_LEASES => {
+            |fields| unpack(fields).map(|(ids, early)| AddedCommand::RenewKeyLeases { ids, early })
+        }
         tag::PUT_BATCH => |fields| {
             // The values stay parts of the entry, so that memory holds each once.
             let batch = parse_message(Blob(fields.slice_ref(unpack(fields)?)))?;

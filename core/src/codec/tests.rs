@@ -312,13 +312,14 @@ fn all_added() -> Vec<FullProposal> {
         AddedCommand::PlaceSegments.into(),
         AddedCommand::PutBatch(batch).into(),
         AddedCommand::FreeCompacted.into(),
+        AddedCommand::renew_key_leases(vec![3], true).into(),
     ];
     let id = RequestId { session: SessionId(7), sequence: 8, lowest_open: 9 };
     commands.map(|it| FullProposal::new(ClusterTime(5), 6, it.needs_request().then_some(id), it)).into()
 }
 
 // No line of this may change either.
-const ADDED_GOLDEN: [&str; 11] = [
+const ADDED_GOLDEN: [&str; 12] = [
     "01000136000000050000000000000006000000000000000107000000000000000800000000000000090000000000000000030000000000000012016a00",
     "0100015200000005000000000000000600000000000000010700000000000000080000000000000009000000000000000103000000000000000a0175030000000000000012016a01090000000000000072070a050a016c1005",
     "01010126000000050000000000000006000000000000000000010000000000000002000000000000000a000000",
@@ -330,6 +331,7 @@ const ADDED_GOLDEN: [&str; 11] = [
     "01230112000000050000000000000006000000000000000000",
     "0140011f00000005000000000000000600000000000000000005000000000000000a030a016b",
     "01410112000000050000000000000006000000000000000000",
+    "014201230000000500000000000000060000000000000000000100000000000000030000000000000001",
 ];
 
 #[test]
@@ -340,7 +342,7 @@ fn the_bytes_of_every_added_command_are_pinned() {
     for (proposal, golden) in all.into_iter().zip(ADDED_GOLDEN) {
         let bytes = encode_full(&proposal, V2_LEVEL);
         assert_eq!(hex(&bytes), golden, "{proposal:?}");
-        assert_eq!(decode_full(&bytes, V2_LEVEL), Ok(proposal));
+        assert_eq!(decode_full(&bytes, proposal.command.level()), Ok(proposal));
     }
 }
 

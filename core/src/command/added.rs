@@ -8,7 +8,7 @@ use super::{
     keys, participants, places, sources, validate,
 };
 use crate::{
-    level::V2_LEVEL,
+    level::{EARLY_RENEWALS_LEVEL, FIRST_LEVEL, V2_LEVEL},
     limits::REQUEST_BYTES,
     refuse::invalid,
     types::{ClusterTime, ExecutorId, Incarnation, Timestamp},
@@ -89,6 +89,14 @@ pub enum AddedCommand {
     PutBatch(v2::PutBatch),
     /// Frees some of the versions that the compacted revision has replaced or deleted.
     FreeCompacted,
+    /// Renews key leases whose keep-alives a leader has already acknowledged.
+    #[non_exhaustive]
+    RenewKeyLeases {
+        /// The leases. Those that have ended are skipped.
+        ids: Vec<i64>,
+        /// Whether further acknowledged keep-alives may be missing from the log after this entry.
+        early: bool,
+    },
 }
 
 impl AddedCommand {
@@ -169,6 +177,12 @@ impl AddedCommand {
         Self::PublishTicks { proxies, writers }
     }
 
+    /// A [`RenewKeyLeases`](Self::RenewKeyLeases), for a driver that has no leader to make it.
+    #[must_use]
+    pub fn renew_key_leases(ids: Vec<i64>, early: bool) -> Self {
+        Self::RenewKeyLeases { ids, early }
+    }
+
     /// The command by which a leader records the level of an executor.
     #[must_use]
     pub fn know_executor(executor: ExecutorId, incarnation: Incarnation, level: u32) -> Self {
@@ -197,6 +211,8 @@ impl AddedCommand {
             {
                 jobs::level(&pb::ClientRequest { body: Some(request.clone().into()) })
             }
+            // Clients rely on it, so a pending downgrade must not refuse it. The leader lowers the level afterwards.
+            Self::RenewKeyLeases { .. } => FIRST_LEVEL,
             other => other.profile().level,
         }
     }
@@ -213,6 +229,9 @@ impl AddedCommand {
             Self::PutBatch(_) => Profile { level: V2_LEVEL, sender: Sender::Client, grows: true },
             Self::NoteBackup | Self::EndLogin(_) | Self::FreeCompacted => {
                 Profile { level: V2_LEVEL, sender: Sender::Client, grows: false }
+            }
+            Self::RenewKeyLeases { .. } => {
+                Profile { level: EARLY_RENEWALS_LEVEL, sender: Sender::Masters, grows: false }
             }
             Self::KnowExecutor { .. }
             | Self::ReportImages { .. }

@@ -6,9 +6,11 @@
 //! * [`timestamps`]: timestamps for clients.
 //! * `ticks`: the ticks in the heartbeats of proxies and writers.
 //! * `keys`: the leases of keys, and the compaction of their history.
+//! * `early_renewals`: keep-alives that are acknowledged before they are committed.
 
 pub mod clock;
 pub mod dispatch;
+mod early_renewals;
 mod keys;
 pub mod lease;
 mod ticks;
@@ -21,7 +23,7 @@ use crate::{
     command::{AddedCommand, Command, FullCommand, FullKind},
     config::Config,
     fingerprint::Fingerprint,
-    level::{KEYS_LEVEL, TIMESTAMPS_LEVEL, V2_LEVEL},
+    level::{EARLY_RENEWALS_LEVEL, KEYS_LEVEL, TIMESTAMPS_LEVEL, V2_LEVEL},
     limits,
     mark::{self, CoverageMark},
     state::{RecordKey, State, Timers},
@@ -31,6 +33,7 @@ use crate::{
 use clock::ClusterClock;
 use core::time::Duration;
 use dispatch::{Dispatch, OutgoingCall};
+use early_renewals::EarlyRenewals;
 use keys::Keys;
 use lease::Leases;
 use quorate_proto::{v1 as pb, v2};
@@ -42,12 +45,14 @@ use timestamps::Timestamps;
 #[derive(Clone, Debug)]
 pub struct LeaderState {
     term: Term,
+    elected_at: Time,
     clock: ClusterClock,
     /// Set when the first entry of the term is applied: from then on, the state includes everything that earlier leaders
     /// committed.
     active: bool,
     leases: Leases,
     keys: Keys,
+    pub(crate) early_renewals: EarlyRenewals,
     dispatch: Dispatch,
     /// Proposals of this leader that are not applied yet, by their purpose. One for each purpose at a time.
     proposed: BTreeMap<FullKind, Index>,
@@ -80,10 +85,12 @@ impl LeaderState {
     pub fn new(config: &Config, term: Term, now: Time, time: ClusterTime, call_base: CallKey) -> Self {
         Self {
             term,
+            elected_at: now,
             clock: ClusterClock::new(now, time),
             active: false,
             leases: Leases::default(),
             keys: Keys::new(config.log_bytes.trailing),
+            early_renewals: EarlyRenewals::default(),
             dispatch: Dispatch::new(config.cluster, term, call_base),
             proposed: BTreeMap::new(),
             resume_at: now,
@@ -105,6 +112,8 @@ impl LeaderState {
         self.clock.rebase(now, state.time());
         self.active = true;
         self.spare_keys(now, Duration::MAX);
+        self.early_renewals.inherit(state);
+        self.early_renewals.measure_commit(now, now.since(self.elected_at));
         self.timestamps = Timestamps::after(state.timestamp_bound());
         if let Some(reached) = state.catalog().timestamps_of_old_cluster(self.wall_ms) {
             self.timestamps.skip_to(reached);
@@ -166,6 +175,11 @@ impl LeaderState {
         self.keys.spare(self.time(now), u64::try_from(unreachable.as_millis()).unwrap_or(u64::MAX));
     }
 
+    /// Whether this leader can still write renewals that it acknowledges now: no downgrade is pending.
+    pub(crate) fn allows_early_renewals(&self, state: &State) -> bool {
+        self.active && state.write_level() >= EARLY_RENEWALS_LEVEL && self.is_free(ProposalKind::Level)
+    }
+
     /// Follows an applied entry: tracks the leases, and queues the calls for the tasks and jobs, that it has touched.
     pub fn applied(&mut self, now: Time, state: &State, touched: &[RecordKey]) {
         self.proposed.retain(|_, index| *index > state.index());
@@ -196,6 +210,7 @@ impl LeaderState {
                         self.measurements.remove(id);
                     }
                 },
+                RecordKey::KeyLease(id) => self.early_renewals.lease_changed(state, *id),
                 RecordKey::Task(key) => self.dispatch.task_changed(state, key),
                 RecordKey::Job(id) => self.dispatch.job_changed(state, id),
                 _ => {}
@@ -260,7 +275,11 @@ impl LeaderState {
         // The proposals below need no deadline of their own: a heartbeat later is soon enough.
         if state.write_level() >= KEYS_LEVEL {
             timers.poll(ProposalKind::ExpireKeys, || {
-                self.keys.is_expiry_due(time, state).then_some(Command::ExpireKeyLeases)
+                let is_due = self.early_renewals.are_proposed() && self.keys.is_expiry_due(time, state);
+                if is_due {
+                    self.early_renewals.last_expiry = time;
+                }
+                is_due.then_some(Command::ExpireKeyLeases)
             });
             timers.poll(ProposalKind::CompactKeys, || {
                 self.keys.compaction_due(time, state).map(|revision| Command::CompactKeys { revision })
@@ -327,6 +346,11 @@ impl LeaderState {
         let level = state.feature_level();
         let most = state.level_record().most;
         let most = if most == 0 { u32::MAX } else { most };
+
+        // A lower level has no command for the renewals that this leader has acknowledged.
+        if most < level && !self.early_renewals.are_proposed() {
+            return None;
+        }
 
         let target = match self.known_level {
             _ if most < level => most,

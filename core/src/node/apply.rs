@@ -134,6 +134,7 @@ impl Node {
         }
 
         self.after_entry(index, &applied.touched);
+        self.measure_commit(&applied.touched, &applied.reply);
 
         // A client that changes something is alive: this renews its session.
         if let Some(lease) = session.and_then(|session| self.state.session_lease(session))

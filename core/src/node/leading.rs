@@ -15,6 +15,8 @@ use quorate_proto::{v1 as pb, v2};
 impl Node {
     /// Proposes what this leader has to propose now, and makes its calls to executors.
     pub(super) fn lead_due(&mut self) {
+        self.propose_renewals();
+
         let known_level = self.lead.as_ref().and_then(|_| self.level_known_by_all());
         let Some(lead) = &mut self.lead else { return };
         lead.known_level = known_level;

@@ -20,6 +20,7 @@ mod fetch;
 mod follower_reads;
 mod forwarding;
 mod histories;
+mod keep_alives;
 mod keys;
 mod leading;
 mod level;

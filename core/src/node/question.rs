@@ -19,7 +19,8 @@ pub(super) enum Question {
     /// Whether the cluster lacks disk space for the change with this request id. The change may be large, so it is not kept.
     Space(Option<Ticket>),
     /// Whether the caller really lacks the right to this change: a leader that is new, or deposed, may not know of a grant.
-    /// A change also waits here until a new leader knows the feature level.
+    /// A change also waits here until a new leader knows the feature level, and so does a keep-alive that may
+    /// need no commit.
     Right(Option<Ticket>, Box<FullCommand>),
 }
 

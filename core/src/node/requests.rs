@@ -133,7 +133,8 @@ impl Node {
         change: Unproposed,
     ) -> Result<(), Refused> {
         let awaits_level = change.request.is_some() && self.may_omit_digests();
-        if awaits_level || self.may_propose(&change.caller, change.request, &change.command).is_err() {
+        let waits = awaits_level || self.tries_early_renewal(&change.command);
+        if waits || self.may_propose(&change.caller, change.request, &change.command).is_err() {
             let question = Question::Right(change.request, Box::new(change.command));
             return self.read_for(requester, change.caller, question);
         }
@@ -275,6 +276,7 @@ impl Node {
             }
 
             let reply = match read.question {
+                Question::Right(_, command) if let Some(reply) = self.renew_early(&command) => Ok(reply),
                 Question::Right(request, command) => {
                     if let Err(why) = self.change_for(read.requester, read.caller, request, *command) {
                         self.refuse_unproposed(read.requester, why);
@@ -307,6 +309,7 @@ impl Node {
                     let request = pb::ClientRequest { body: Some(body) };
                     let reply = self.state.query_as(&read.caller, &request, time);
                     let reply = self.with_ticks(self.with_positions(reply));
+                    let reply = self.with_early_renewals(reply);
                     self.answer_query(read.requester, reply, (read.caller, request, time));
                     continue;
                 }

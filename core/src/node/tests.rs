@@ -6,6 +6,7 @@ mod batch;
 mod channels;
 mod disk_space;
 mod follower_reads;
+mod keep_alives;
 mod keys;
 #[cfg(feature = "next-format")]
 mod level;

@@ -206,6 +206,8 @@ records::kinds! {
         EndedLogins(String) = "~ended-logins": v2::EndedLogins;
         /// `preemption-sweep/`
         PreemptionSweep(()) = "preemption-sweep": v2::PreemptionSweep;
+        /// `early-renewals/`
+        EarlyRenewals(()) = "early-renewals": v2::EarlyRenewals;
     }
 }
 

@@ -312,7 +312,12 @@ impl Reference {
         // Clients ask for these, although their outline is a leader's own command.
         if !matches!(
             added,
-            Some(AddedCommand::NoteBackup | AddedCommand::EndLogin(_) | AddedCommand::FreeCompacted)
+            Some(
+                AddedCommand::NoteBackup
+                    | AddedCommand::EndLogin(_)
+                    | AddedCommand::FreeCompacted
+                    | AddedCommand::RenewKeyLeases { .. }
+            )
         ) {
             self.useful(ledger, entry, &proposal.command, &applied, has_touched);
         }

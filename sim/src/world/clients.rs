@@ -343,6 +343,7 @@ impl World {
         let reply = &answer.reply;
         self.wrong_refused(place, Some(reply));
         self.check_taken(place, reply);
+        self.check_key_lease_kept(place, reply);
         self.mark_outcome(place, Some(reply));
 
         let client = &mut self.clients[usize::from(place)];

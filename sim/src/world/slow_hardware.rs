@@ -2,11 +2,16 @@
 
 use super::World;
 use crate::{
+    agreed::HOLDER_LUCK,
     oracle::{AddedRule, quorum::is_quorum},
-    plan::{Action, ActionKind, FaultKind, Operation, Plan},
+    plan::{Action, ActionKind, EtcdStep, FaultKind, Operation, Plan},
     time::MILLISECOND,
 };
-use quorate_core::{contract::Timing, level::ADAPTIVE_TIMEOUTS_LEVEL, types::Term};
+use quorate_core::{
+    contract::Timing, level::ADAPTIVE_TIMEOUTS_LEVEL, limits::KEY_LEASE_GRACE_MS, types::Term,
+};
+use quorate_proto::v1::{self as pb, client_reply::Body, keys_reply::Answer};
+use std::collections::BTreeMap;
 
 /// The slowest sync and the longest delay of a link that the promise covers, in milliseconds.
 const SYNC_MS: u64 = 1_000;
@@ -22,6 +27,10 @@ pub(super) struct SlowHardware {
     lost_at: Option<u64>,
     /// Until when an executor may lose its lease, because a failover has taken most of it.
     excused_until: u64,
+    /// When no leader served for the last time.
+    steady_since: u64,
+    /// For each key lease: when its holder got the last answer, and its TTL, both in nanoseconds.
+    renewed: BTreeMap<i64, (u64, u64)>,
 }
 
 impl SlowHardware {
@@ -43,6 +52,7 @@ impl SlowHardware {
             actions.iter().all(|action| matches!(action.kind, ActionKind::LoseLeader { .. }))
                 && operations.all(|it| {
                     matches!(it, Operation::Put { .. } | Operation::Get { .. } | Operation::Submit { .. })
+|| matches!(it, Operation::Etcd { step: EtcdStep::KeepAlive, luck } if *luck > HOLDER_LUCK)
                 })
                 && plan.network.loss_ppm + plan.network.tail_ppm == 0;
         let has_defaults = Timing { read_lease_drift_ppm: None, ..plan.masters.timing() }
@@ -60,6 +70,8 @@ impl SlowHardware {
             leader: None,
             lost_at: None,
             excused_until: 0,
+            steady_since: 0,
+            renewed: BTreeMap::new(),
         })
     }
 }
@@ -93,6 +105,8 @@ impl World {
         promise.leader = serving;
 
         if serving.is_none() {
+            promise.steady_since = self.time;
+
             // The first election follows the bootstrap.
             let elections = ELECTIONS + u64::from(promise.lost_at.is_none());
             let waited = self.time - promise.lost_at.unwrap_or(0);
@@ -107,6 +121,38 @@ impl World {
             }
         }
         self.slow_hardware = Some(promise);
+    }
+
+    /// Under a steady leader, a holder that renews its key lease on time keeps it, and hears so before it would
+    /// give up. The lease of a silent holder ends.
+    pub(super) fn check_key_lease_kept(&mut self, client: u8, reply: &pb::ClientReply) {
+        let Some(promise) = self.slow_hardware.as_mut().filter(|_| !self.settling) else { return };
+        let Some(Body::Keys(pb::KeysReply { answer: Some(Answer::Lease(lease)), .. })) = &reply.body else {
+            return;
+        };
+        let Some(busy) = &self.clients[usize::from(client)].busy else { return };
+
+        let last =
+            promise.renewed.insert(lease.id, (self.time, lease.ttl.unsigned_abs() * 1_000 * MILLISECOND));
+        let Some((answered, ttl)) = last.filter(|(at, _)| *at > promise.steady_since && busy.attempts <= 1)
+        else {
+            return;
+        };
+
+        let silence = busy.call - answered;
+        let latency = self.time - busy.call;
+        let holds = if silence <= ttl / 3 {
+            lease.ttl > 0 && silence + latency < ttl
+        } else {
+            lease.ttl == 0 || silence < ttl.max(KEY_LEASE_GRACE_MS * MILLISECOND) + promise.election
+        };
+        self.ledger.hold_added(AddedRule::SlowButSteady, holds, || {
+            let [ttl, silence, latency] = [ttl, silence, latency].map(|time| time / MILLISECOND);
+            format!(
+                "a lease of {ttl} ms is renewed after {silence} ms, and {latency} ms later it has {} s",
+                lease.ttl
+            )
+        });
     }
 
     /// An executor has lost its lease, and kills its tasks.

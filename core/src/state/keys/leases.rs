@@ -1,10 +1,11 @@
 //! The leases of keys. A keep-alive moves the lease's end in cluster time by an entry, which many share, and an entry's time
 //! decides what has expired. So the remaining time outlives a leader, and the order of the log settles every race of a keep-alive
-//! with an expiry.
+//! with an expiry. A leader may acknowledge a keep-alive before its entry: see `lead/early_renewals.rs`.
 
 use super::{Tables, Txn};
 use crate::{
     key_error::KeyError,
+    level::EARLY_RENEWALS_LEVEL,
     limits::{EXPIRED_KEYS, KEY_LEASE_TTL, KEY_LEASES, piece},
     mark::{self, CoverageMark},
     refuse::exhausted,
@@ -18,7 +19,7 @@ use imbl::{OrdMap, OrdSet};
 use pb::keys_reply::Answer;
 use quorate_proto::{
     etcd::{LeaseGrantRequest, LeaseTimeToLiveResponse},
-    v1 as pb,
+    v1 as pb, v2,
 };
 
 /// Leases by id, and by their end.
@@ -71,6 +72,18 @@ impl Record for pb::KeyLease {
     }
 }
 
+impl Record for v2::EarlyRenewals {
+    type Tables = Tables;
+
+    fn changed(tables: &mut Tables, (): &(), new: Option<Self>) {
+        tables.early_renewals = new;
+    }
+
+    fn stored(tables: &Tables, (): &()) -> Option<Self> {
+        tables.early_renewals
+    }
+}
+
 /// Grants a lease with the id that the client asks for, or with a new one if it asks for 0.
 pub(crate) fn grant(txn: &mut Txn<'_>, request: LeaseGrantRequest) -> Result<Answer, pb::Refusal> {
     let leases = &txn.tables().leases;
@@ -105,6 +118,22 @@ pub(crate) fn keep_alive(txn: &mut Txn<'_>, id: i64) -> Answer {
 
 pub(crate) fn renew(txn: &mut Txn<'_>, ids: &[i64]) -> Answer {
     Answer::Renewed(pb::RenewedLeases { ttls: ids.iter().map(|id| renew_one(txn, *id)).collect() })
+}
+
+/// Applies the renewals that a leader has already acknowledged.
+pub(crate) fn renew_for_leader(txn: &mut Txn<'_>, ids: &[i64], early: bool) {
+    for &id in ids {
+        renew_one(txn, id);
+    }
+    set_early_renewals(txn, early && txn.level() >= EARLY_RENEWALS_LEVEL);
+}
+
+pub(crate) fn set_early_renewals(txn: &mut Txn<'_>, early: bool) {
+    match (txn.tables().early_renewals, early) {
+        (None, true) => txn.put(&(), v2::EarlyRenewals::default()),
+        (Some(_), false) => txn.delete::<v2::EarlyRenewals>(&()),
+        (None, false) | (Some(_), true) => {}
+    }
 }
 
 /// Puts a lease that ends `ttl` seconds from now. Returns `ttl`.

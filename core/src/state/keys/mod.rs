@@ -19,19 +19,20 @@ use super::{
 };
 use crate::{
     command::{AddedCommand, Command, Expected},
-    level::{KEYS_LEVEL, LARGE_REQUESTS_LEVEL, MEMBER_QUOTA_ALARMS_LEVEL, V2_LEVEL},
+    level::{EARLY_RENEWALS_LEVEL, KEYS_LEVEL, LARGE_REQUESTS_LEVEL, MEMBER_QUOTA_ALARMS_LEVEL, V2_LEVEL},
     limits::{FREED_CHANGES, piece},
     refuse::precondition,
     types::{ClusterTime, NodeId},
 };
 use imbl::OrdMap;
 use pb::{client_reply::Body as Reply, client_request::Body as Request, keys_request::Call};
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2};
 
 /// What is recorded about the users' keys. The keys themselves are in the user store.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Tables {
     pub(crate) leases: leases::Table,
+    pub(crate) early_renewals: Option<v2::EarlyRenewals>,
     /// What etcd's tools are told about each master.
     pub(crate) names: OrdMap<NodeId, pb::MemberName>,
 }
@@ -119,6 +120,10 @@ impl Feature for Tables {
                 let revision = txn.user_keys().revision().signed();
                 Handled::Answered(Ok(Reply::Keys(pb::KeysReply { revision, changed, ..Default::default() })))
             }
+            AddedCommand::RenewKeyLeases { ids, early } => {
+                leases::renew_for_leader(&mut txn.with(self), ids, *early);
+                Handled::Done
+            }
             _ => Handled::Passed(command),
         }
     }
@@ -168,6 +173,9 @@ impl Feature for Tables {
     }
 
     fn leave_level(&mut self, txn: &mut ApplyTxn<'_>, level: u32) {
+        if level == EARLY_RENEWALS_LEVEL {
+            leases::set_early_renewals(&mut txn.with(self), false);
+        }
         if level == V2_LEVEL {
             txn.user_keys_mut().free_stripped();
         }

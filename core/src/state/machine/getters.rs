@@ -238,6 +238,15 @@ impl State {
         self.key_leases().map(|lease| lease.id).filter(may_read)
     }
 
+    pub(crate) fn key_lease(&self, id: i64) -> Option<&pb::KeyLease> {
+        self.tables.keys.leases.get(id)
+    }
+
+    /// Whether a leader may have acknowledged keep-alives that are not in the log.
+    pub(crate) const fn has_early_renewals(&self) -> bool {
+        self.tables.keys.early_renewals.is_some()
+    }
+
     /// When the next lease of keys ends.
     pub(crate) fn next_key_lease_end(&self) -> Option<ClusterTime> {
         self.tables.keys.leases.next().map(|(ends, _)| ends)

@@ -117,7 +117,7 @@ fn added(kind: &AddedKey, value: &[u8]) -> Option<Bytes> {
     use AddedKey as K;
 
     match kind {
-        K::EndedLogins(_) | K::LastBackup(()) | K::Order(_) => None,
+        K::EarlyRenewals(()) | K::EndedLogins(_) | K::LastBackup(()) | K::Order(_) => None,
 
         K::Channel(_) | K::ExecutorAbsence(_) | K::ExecutorLevel(_) | K::Load(_) | K::LostExecutor(_)
         | K::Place(_) | K::PlaceSearch(()) | K::PreemptionSweep(()) | K::QueryNode(_) | K::ServiceClaim(_)

@@ -68,6 +68,8 @@ pub struct Keys {
     reign: (Term, ClusterTime),
     /// Until which true time clients rely on each lease.
     promised: BTreeMap<i64, u64>,
+    /// At which true time each lease has expired.
+    expired: BTreeMap<i64, u64>,
     /// The last transaction, with its whole answer.
     last: Option<(pb::KeysRequest, pb::KeysReply)>,
 }
@@ -137,6 +139,8 @@ impl Keys {
             *ends = state.time().0 + ttl.unsigned_abs() * 1_000;
         }
 
+        self.expired.clear();
+
         let known = self.model.events.len();
         self.published.withdraw_all(&mut self.model);
         self.retention.inherited(state.time(), self.model.revision);
@@ -174,6 +178,9 @@ impl Keys {
             }
             _ if let Some(AddedCommand::FreeCompacted) = added => {
                 self.model.defragmented = self.model.compacted;
+            }
+            _ if let Some(AddedCommand::RenewKeyLeases { ids, .. }) = added => {
+                self.renew(ids, state.time());
             }
             (Command::Keys { request, .. }, _) => self.called(ledger, state, request, reply),
             (Command::ExpireKeyLeases, _) => self.expire(ledger, state.time()),
@@ -368,18 +375,23 @@ impl Keys {
             Some(Call::Grant(it)) => (if it.id == 0 { drawn } else { it.id }, it.ttl.max(KEY_LEASE_TTL.0)),
             Some(Call::KeepAlive(it)) => (it.id, model.leases.get(&it.id).map_or(0, |(ttl, _)| *ttl)),
             Some(Call::Renew(it)) => {
-                let renew = |id: &i64| {
-                    let Some((ttl, ends)) = model.leases.get_mut(id) else { return 0 };
-                    *ends = time.0 + ttl.unsigned_abs() * 1_000;
-                    *ttl
-                };
-                let ttls = it.ids.iter().map(renew).collect();
+                let ttls = self.renew(&it.ids, time);
                 return Ok(Some(Answer::Renewed(pb::RenewedLeases { ttls })));
             }
             _ => return Ok(None),
         };
         model.leases.extend((ttl > 0).then_some((id, (ttl, time.0 + ttl.unsigned_abs() * 1_000))));
         Ok(Some(Answer::Lease(LeaseTimeToLiveResponse { id, ttl, granted_ttl: ttl, ..Default::default() })))
+    }
+
+    /// Returns the TTL of each lease; 0 if it has ended.
+    fn renew(&mut self, ids: &[i64], time: ClusterTime) -> Vec<i64> {
+        let renew = |id: &i64| {
+            let Some((ttl, ends)) = self.model.leases.get_mut(id) else { return 0 };
+            *ends = time.0 + ttl.unsigned_abs() * 1_000;
+            *ttl
+        };
+        ids.iter().map(renew).collect()
     }
 
     fn expire(&mut self, ledger: &mut Ledger, time: ClusterTime) {
@@ -394,6 +406,7 @@ impl Keys {
             ended += 1 + self.model.keys.values().filter(|it| it.lease == id).count();
 
             let promised = self.promised.remove(&id).unwrap_or(0);
+            self.expired.insert(id, ledger.time);
             let reign = self.reign.1;
             let is_due = promised <= ledger.time && reign.plus_ms(KEY_LEASE_GRACE_MS) <= time;
             ledger.hold(Rule::KeyLeaseKept, is_due && self.model.revoke(id).is_ok(), || {
@@ -421,20 +434,31 @@ impl Keys {
                 });
             }
             (_, Ok(pb::KeysReply { answer: Some(Answer::Lease(lease)), .. })) => {
-                self.promise(lease.id, lease.ttl, asked);
+                self.promise(ledger, lease.id, lease.ttl, asked);
             }
             (Some(Call::Renew(renew)), Ok(pb::KeysReply { answer: Some(Answer::Renewed(renewed)), .. })) => {
-                renew.ids.iter().zip(&renewed.ttls).for_each(|(id, ttl)| self.promise(*id, *ttl, asked));
+                renew
+                    .ids
+                    .iter()
+                    .zip(&renewed.ttls)
+                    .for_each(|(id, ttl)| self.promise(ledger, *id, *ttl, asked));
             }
             _ => {}
         }
     }
 
     /// Notes that a client relies on a lease for `ttl` seconds from the true time `asked` on.
-    fn promise(&mut self, id: i64, ttl: i64, asked: u64) {
+    fn promise(&mut self, ledger: &mut Ledger, id: i64, ttl: i64, asked: u64) {
         if ttl > 0 && id > CHOSEN_IDS {
             let promised = self.promised.entry(id).or_default();
             *promised = (*promised).max(asked + ttl.unsigned_abs() * SURE_SECOND);
+
+            // An answer that needs no entry can arrive after the expiry.
+            if let Some(expired) = self.expired.get(&id).filter(|_| !self.model.leases.contains_key(&id)) {
+                ledger.hold(Rule::KeyLeaseKept, *promised <= *expired, || {
+                    format!("lease {id} has expired at {expired} ns, and is promised until {promised} ns")
+                });
+            }
         }
     }
 }

@@ -1,7 +1,10 @@
 //! Slow disks and distant masters under the default settings. Other plans stretch their timeouts to fit.
 
 use super::{Stage, stage::READY_MS};
-use crate::plan::{Action, ActionKind, FaultKind, JobPlan, Operation};
+use crate::{
+    agreed::HOLDER_LUCK,
+    plan::{Action, ActionKind, EtcdStep, FaultKind, JobPlan, Operation},
+};
 
 /// Varies which disks are slow, by how much, how evenly and since when; the distance; the load; and how leaders end.
 pub(super) fn slow(stage: &mut Stage) {
@@ -44,6 +47,27 @@ pub(super) fn slow(stage: &mut Stage) {
         let kind = ActionKind::LoseLeader { power: stage.percent(50) };
         let for_ms = stage.range(100, 9_000);
         stage.actions.push(Action { at_ms, for_ms, kind });
+    }
+    lease_holders(stage);
+}
+
+/// Clients that renew a lease three times in its TTL, as etcd's do. Each falls silent for a while, often just
+/// before a leader is lost: only then does it matter whether its last keep-alive has survived.
+fn lease_holders(stage: &mut Stage) {
+    for client in stage.clients(4) {
+        stage.plan.clients[client].timeout_ms = 5_000;
+        let ttl = stage.pick(&[2, 2, 3, 5, 8, 10]);
+        let period_ms = u64::from(ttl) * 1_000 / 3;
+
+        let mut moments = Vec::from_iter(stage.actions.iter().map(|action| action.at_ms));
+        moments.push(stage.range(0, stage.plan.duration_ms));
+        let last_ms = stage.pick(&moments).saturating_sub(stage.range(0, 500));
+        let silence = last_ms + 1..last_ms + stage.range(1_000, 25_000);
+
+        let times = (last_ms % period_ms..stage.plan.duration_ms).step_by(period_ms as usize);
+        for at_ms in times.filter(|at_ms| *at_ms >= READY_MS && !silence.contains(at_ms)) {
+            stage.ask(client, at_ms, Operation::Etcd { step: EtcdStep::KeepAlive, luck: HOLDER_LUCK + ttl });
+        }
     }
 }
 

@@ -129,7 +129,7 @@ def test_login_and_rights(tab: Tab, cluster: Backend) -> None:
 def test_an_alarm_is_shown_and_disarmed(tab: Tab, cluster: Backend) -> None:
     cluster.call("/v3/maintenance/alarm", action="ACTIVATE", alarm="NOSPACE")
     tab.go("cluster")
-    expect(tab.findings).to_contain_text("At master 1:")
+    expect(tab.findings).to_contain_text("Alarm on master 1:")
     tab.act(tab.main, "Disarm", "/v1/cluster/disarm-alarm")
     expect(tab.outcome).to_contain_text("Disarmed 1 alarm.")
     tab.shows("No alarms")

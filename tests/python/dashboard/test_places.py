@@ -163,7 +163,7 @@ def test_a_stuck_tick_is_shown_above_every_view(tab: Tab, cluster: Backend) -> N
     tab.go("jobs")
     expect(tab.page.get_by_role("banner")).to_contain_text("healthy")
 
-    expect(tab.troubles).to_contain_text("Reads wait for the tick of the proxies")
+    expect(tab.troubles).to_contain_text("Reads are blocked because the time tick of the proxies")
     expect(tab.page).to_have_title("⚠ Jobs · Quorate")
     tab.troubles.get_by_role("link").click()
     expect(tab.findings).to_contain_text(f"Restart {MARKUP}, or run quorate participant remove {proxy}")

@@ -310,10 +310,10 @@ def test_the_leader_is_changed_and_killed(tab: Tab, cluster: Backend) -> None:
     tab.act(tab.rows("Masters").nth(new - 1), "Make leader", "/v1/cluster/transfer-leader")
     expect(leads).to_have_attribute("data-key", str(new))
     cluster.kill(new)
-    expect(tab.findings).to_contain_text(f"does not reach master {new}")
+    expect(tab.findings).to_contain_text(f"cannot reach master {new}")
     expect(leads).to_have_attribute("data-key", re.compile(f"{old}|{other}"))
     cluster.kill(other)
-    expect(tab.findings).to_contain_text("No master leads")
+    expect(tab.findings).to_contain_text("The cluster has no leader")
     expect(tab.page).to_have_title("⚠ Cluster · Quorate")
     tab.shot("no-leader")
 

@@ -49,7 +49,7 @@ def test_masters_that_are_away():
         cluster.machines[3].running.kill()
         finds(cluster, "master-away", "no-spare-master")
         cluster.machines[2].running.kill()
-        assert "no master leads" in cluster.tries("doctor").stdout
+        assert "has no leader" in cluster.tries("doctor").stdout
         assert "10.0.0.3:7702" in cluster("member list --stale")
         cluster("snapshot save last --stale")
         fleet.has(cluster("snapshot status last"), "whole, but stale")
@@ -211,7 +211,7 @@ def test_executors_that_are_lost_or_copies():
 def test_the_age_of_the_last_backup():
     with fleet.started() as cluster:
         line = "doctor --backup-within 5s"
-        advice = cluster.until(line, "no backup is known")
+        advice = cluster.until(line, "no backup has been recorded")
         cluster("snapshot save unconfirmed --stale")
         assert cluster.masters[0].request("/v1/cluster/save-snapshot", "{}")[0] == 200, "as an older caller"
         cluster(line, code=1)

@@ -34,7 +34,7 @@ pub(super) fn examine(findings: &mut Findings, access: &Access, caller: &pb::Cal
             findings.warning(
                 "broad-grant",
                 format!("role {name} has a grant on {key} that covers {}{risk}", areas.join(", ")),
-                &format!("grant it only the areas that it needs (`read simulations` for a simulation), and run `{revoke}`"),
+                &format!("grant the role only the areas that it needs (`read simulations` for a simulation), and run `{revoke}`"),
             );
         }
     }

@@ -64,7 +64,7 @@ pub(super) fn examine(findings: &mut Findings, masters: &[Master], own: u64, wal
     let is_stray =
         |it: &pb::StatusReply| it.role() == pb::Role::NoVote && history_alarms(it).next().is_some();
     if statuses(masters).any(|it| it.node == own && is_stray(it)) {
-        return findings.skip("the masters", "ask one of the cluster that continues");
+        return findings.skip("the masters", "run this command against a master of the surviving cluster");
     }
 
     majority(findings, masters);
@@ -74,15 +74,15 @@ pub(super) fn examine(findings: &mut Findings, masters: &[Master], own: u64, wal
     for Master { member, report, clock_off_ms } in masters {
         let id = member.id;
         if report.status.is_none() {
-            let cause = format!(
-                "master {own} does not reach master {id} at {}: {}",
-                member.peer_address, report.error
-            );
+            let cause =
+                format!("master {own} cannot reach master {id} at {}: {}", member.peer_address, report.error);
             let next = match has_leader(masters) {
                 true => {
-                    format!("start it; if its machine is gone for good, run `quorate member remove {id}`")
+                    format!(
+                        "start the master; if its machine is permanently lost, run `quorate member remove {id}`"
+                    )
                 }
-                false => "start it".to_owned(),
+                false => "start the master".to_owned(),
             };
             findings.warning("master-away", cause, &next);
             continue;
@@ -95,10 +95,10 @@ pub(super) fn examine(findings: &mut Findings, masters: &[Master], own: u64, wal
             Some(off_ms @ CLOCK_MS..) => findings.warning(
                 "clock",
                 format!("the clocks of masters {own} and {id} differ by {} s", off_ms / 1_000),
-                "have both machines follow NTP: `timedatectl set-ntp true`",
+                "enable NTP on both machines: `timedatectl set-ntp true`",
             ),
             Some(_) => {}
-            None => findings.skip(&format!("the clock of master {id}"), "it does not say"),
+            None => findings.skip(&format!("the clock of master {id}"), "the master did not report its time"),
         }
     }
 }
@@ -107,18 +107,22 @@ fn majority(findings: &mut Findings, masters: &[Master]) {
     let voters = masters.iter().filter(|it| it.member.part() == MemberPart::Voter).count();
 
     if !has_leader(masters) {
-        findings.critical("no-leader", format!("no master leads, so nothing can be changed: {} of the {voters} voters must run and reach each other", voters / 2 + 1), "start those that are away; if they are gone for good, see \"A majority is lost\" in docs/operations/recovery.md");
+        findings.critical("no-leader", format!("the cluster has no leader and cannot accept writes: a quorum of {} of the {voters} voters must be running and connected", voters / 2 + 1), "start the masters that are down; if they are permanently lost, see \"A majority is lost\" in docs/operations/recovery.md");
     } else if masters.len() > 1 && spare_voters(masters) == Some(0) {
         let learner =
             masters.iter().find(|it| it.member.part() == MemberPart::Learner && it.report.status.is_some());
         let next = match learner {
             _ if voters > 2 => {
-                "bring back those that are away or do not vote, before you stop another".to_owned()
+                "repair the masters that are down or not voting before you stop another master".to_owned()
             }
             Some(learner) => format!("run `quorate member promote {} --wait`", learner.member.id),
-            None => "add masters until three vote: `quorate member add --help`".to_owned(),
+            None => "add masters until there are three voters; see `quorate member add --help`".to_owned(),
         };
-        findings.warning("no-spare-master", "the cluster stops if one more master fails".to_owned(), &next);
+        findings.warning(
+            "no-spare-master",
+            "the cluster will lose quorum if one more master fails".to_owned(),
+            &next,
+        );
     }
 }
 
@@ -130,7 +134,7 @@ fn alarms(findings: &mut Findings, masters: &[Master]) {
         }
         if status.role() == pb::Role::NoVote && !status.alarms.is_empty() {
             let id = status.node;
-            findings.critical("no-vote", format!("master {id} does not vote: {}", status.alarms.join("; ")), &format!("if its directory is lost or wrong, run `quorate member replace {id}`, and go on with \"A lost disk\" in docs/operations/recovery.md"));
+            findings.critical("no-vote", format!("master {id} cannot vote: {}", status.alarms.join("; ")), &format!("if its data directory is lost or invalid, run `quorate member replace {id}`, and then follow \"A lost disk\" in docs/operations/recovery.md"));
             continue;
         }
 
@@ -142,7 +146,7 @@ fn alarms(findings: &mut Findings, masters: &[Master]) {
     for (alarm, ids) in reporters {
         findings.critical(
             "alarm",
-            format!("at master {}: {alarm}", ids.join(", ")),
+            format!("alarm on master {}: {alarm}", ids.join(", ")),
             "run `quorate alarm list`, and follow the runbook in docs/operations/recovery.md",
         );
     }
@@ -157,7 +161,7 @@ fn programs(findings: &mut Findings, masters: &[Master]) {
         findings.warning(
             "versions",
             each.join(", "),
-            "finish the upgrade: restart each master with the same program",
+            "finish the upgrade: restart each master with the same version",
         );
         return;
     }
@@ -170,10 +174,10 @@ fn programs(findings: &mut Findings, masters: &[Master]) {
         findings.warning(
             "level",
             format!(
-                "the cluster is at feature level {}, and all masters know {}",
+                "the cluster is at feature level {}, but all masters support level {}",
                 status.feature_level, status.program_level
             ),
-            "when you need no way back any more, run `quorate level release`",
+            "once you no longer need to downgrade, run `quorate level release`",
         );
     }
 }
@@ -183,7 +187,7 @@ fn addresses(findings: &mut Findings, pb::Member { id, peer_address, client_addr
         if address.parse::<SocketAddr>().is_ok_and(|it| it.ip().is_unspecified()) {
             findings.warning(
                 "address",
-                format!("master {id} is listed at {address}, which names no machine"),
+                format!("master {id} advertises the wildcard address {address}, which other machines cannot connect to"),
                 &format!("run `quorate member update {id} --peer HOST:PORT --client HOST:PORT`"),
             );
         }
@@ -197,30 +201,30 @@ fn disk(findings: &mut Findings, id: u64, report: &pb::MasterReport) {
     if used != 0 && free < FREE_BYTES {
         findings.warning(
             "disk",
-            format!("master {id} has {} MiB free on its disk", free / MIB),
-            "free or add space there",
+            format!("master {id} has only {} MiB of free disk space", free / MIB),
+            "free up disk space on that machine, or enlarge the disk",
         );
     }
     if quota != 0 && used / QUOTA_PERCENT > quota / 100 {
         findings.warning(
             "disk",
-            format!("master {id} uses {} of its {} MiB", used / MIB, quota / MIB),
-            "restart it with a higher disk.quota",
+            format!("master {id} uses {} MiB of its {} MiB disk quota", used / MIB, quota / MIB),
+            "restart the master with a higher disk.quota",
         );
     }
 }
 
 fn certificate(findings: &mut Findings, id: u64, ends_ms: u64, wall_ms: u64) {
-    const NEXT: &str = "run `quorate certs issue certs master --renew`, and install the new files; renew those of executors and users too";
+    const NEXT: &str = "run `quorate certs issue certs master --renew`, and install the new files; also renew the executor and user certificates";
 
     match ends_ms.checked_sub(wall_ms).map(|left_ms| left_ms.div_ceil(DAY_MS)) {
         Some(days @ ..=CERTIFICATE_DAYS) => findings.warning(
             "certificate",
-            format!("the certificate of master {id} ends within {days} days"),
+            format!("the certificate of master {id} expires within {days} days"),
             NEXT,
         ),
         None if ends_ms != 0 => {
-            findings.critical("certificate", format!("the certificate of master {id} has ended"), NEXT);
+            findings.critical("certificate", format!("the certificate of master {id} has expired"), NEXT);
         }
         Some(_) | None => {}
     }

@@ -36,7 +36,7 @@ pub(super) async fn examine(
     let may_read = |findings: &mut Findings, what, area| {
         let verdict = state.access().rights(api.caller()).and_then(|rights| rights.area(Mode::Read, area));
         if verdict.is_err() {
-            findings.skip(what, "that needs the right to read all of them");
+            findings.skip(what, "this check requires permission to read all of them");
         }
         verdict.is_ok()
     };
@@ -70,7 +70,7 @@ fn judge_silence(findings: &mut Findings, what: &str, outcome: Option<Result<(),
         Some(Err(status)) if status.code() != Code::Unavailable => findings.skip(what, &describe(&status)),
         Some(Err(_)) | None => findings.critical(
             "no-leader",
-            format!("the leader does not answer a question about {what}"),
+            format!("the leader did not respond to a query about {what}"),
             "run `quorate status`, and read the leader's log",
         ),
     }
@@ -88,14 +88,14 @@ fn roughly(ms: u64) -> String {
 
 fn backups(findings: &mut Findings, state: &State, within_ms: u64, uptime_ms: u64) {
     if state.feature_level() < V2_LEVEL {
-        findings.skip("backups", &format!("they are recorded from feature level {V2_LEVEL} on"));
+        findings.skip("backups", &format!("this check requires feature level {V2_LEVEL} or higher"));
         return;
     }
 
     // A new cluster is not yet late. Its own time stands still while its log is idle.
     let (age_ms, what) = match state.last_backup_ms() {
         Some(taken_ms) => (wall_ms().saturating_sub(taken_ms), "the last backup is"),
-        None => (state.time().0.max(uptime_ms), "no backup is known, and the cluster is"),
+        None => (state.time().0.max(uptime_ms), "no backup has been recorded, and the cluster is"),
     };
     if age_ms > if within_ms == 0 { BACKUP_WITHIN_MS } else { within_ms } {
         findings.warning(
@@ -107,19 +107,19 @@ fn backups(findings: &mut Findings, state: &State, within_ms: u64, uptime_ms: u6
 }
 
 fn executors(findings: &mut Findings, state: &State) {
-    const START: &str = "on an executor's machine, run `systemctl start quorate-agent`; its log says if it cannot reach the masters";
+    const START: &str = "on an executor's machine, run `systemctl start quorate-agent`; if the executor does not register, check its log for connection errors";
 
     if state.stats().tasks[pb::TaskState::Pending as usize] > 0 && state.executors().all(|it| it.drain != 0) {
         match state.executors().next() {
             None => findings.critical(
                 "no-executor",
-                "tasks wait, and no executor is registered".to_owned(),
+                "tasks are pending, but no executor is registered".to_owned(),
                 START,
             ),
             Some(pb::Executor { id, .. }) => findings.critical(
                 "no-executor",
-                "tasks wait, and all executors are drained".to_owned(),
-                &format!("start another, or run `quorate executor undrain {id}`"),
+                "tasks are pending, but all executors are drained".to_owned(),
+                &format!("start another executor, or run `quorate executor undrain {id}`"),
             ),
         }
     }
@@ -136,7 +136,7 @@ fn executors(findings: &mut Findings, state: &State) {
         if let Some(original) =
             state.original_of(copy).filter(|original| has_outlasted(state, original, copy))
         {
-            findings.warning("executor-copy", format!("executor {id} ({name}) has a copy of the data directory of executor {} ({})", original.id, original.name), "stop it, empty its data directory, and start it again; leave that directory out of machine images");
+            findings.warning("executor-copy", format!("executor {id} ({name}) has a copy of the data directory of executor {} ({})", original.id, original.name), &format!("stop executor {id}, empty its data directory, and restart it; exclude the data directory from machine images"));
         }
     }
 
@@ -146,14 +146,16 @@ fn executors(findings: &mut Findings, state: &State) {
         if state.is_cut_off(ExecutorId(*id)) {
             findings.warning(
                 "executor-cut-off",
-                format!("executor {id} ({name}) is not heard, and tasks may run on there"),
-                &format!("if its machine is dead, run `quorate executor drain {id}` to have them replaced"),
+                format!("executor {id} ({name}) is disconnected, and its tasks may still be running"),
+                &format!("if its machine is down, run `quorate executor drain {id}` to replace the tasks"),
             );
         } else if *unable > 0 {
             findings.warning(
                 "executor-unable",
                 format!("executor {id} ({name}) cannot start tasks: {unable_message}"),
-                &format!("mend that on its machine, and run `quorate executor undrain {id}`"),
+                &format!(
+                    "fix the problem on the executor's machine, and then run `quorate executor undrain {id}`"
+                ),
             );
         }
     }
@@ -169,8 +171,8 @@ fn has_outlasted(state: &State, earlier: &pb::Executor, later: &pb::Executor) ->
 fn services(findings: &mut Findings, state: &State) {
     for v2::ServiceHealth { job, healthy, wanted, .. } in state.services().filter(|it| it.healthy < it.wanted)
     {
-        let cause = format!("service {job} lacks healthy tasks: it has {healthy} of {wanted}");
-        let next = format!("run `quorate job show {job}`, which says why they wait or fail");
+        let cause = format!("service {job} has {healthy} of {wanted} healthy tasks");
+        let next = format!("run `quorate job show {job}` to see why its tasks are pending or failing");
 
         // A change takes tasks on purpose, and has a deadline of its own.
         let progress = JobId::parse(&job).and_then(|id| state.job(&id)).map(pb::Job::progress);
@@ -201,8 +203,8 @@ fn stuck_changes(findings: &mut Findings, state: &State) {
         if is_halted || is_failing {
             findings.warning(
                 "change-stuck",
-                format!("service {job} is healthy, but its new tasks have failed"),
-                &format!("run `quorate job show {job}`, and mend it or roll it back"),
+                format!("service {job} is healthy, but the new tasks of its rolling update have failed"),
+                &format!("run `quorate job show {job}`, and then fix the job or roll it back"),
             );
         }
     }
@@ -215,15 +217,15 @@ fn failures(findings: &mut Findings, state: &State) {
             findings.critical(
                 "service-failed",
                 format!("service {id} has failed: {}", job.message),
-                &format!("mend that, run `quorate job delete {id}`, and apply it again"),
+                &format!("fix the cause, run `quorate job delete {id}`, and apply the job again"),
             );
         }
 
         if let Some(why) = job.missed_run().filter(|_| job.ended_wall_ms == 0 && !job.progress().paused) {
             findings.warning(
                 "schedule-failing",
-                format!("schedule {id} is failing: {why}"),
-                &format!("mend that, and run `quorate job run {id}`"),
+                format!("scheduled job {id} is failing: {why}"),
+                &format!("fix the cause, and then run `quorate job run {id}`"),
             );
         }
     }
@@ -234,8 +236,8 @@ fn segments(findings: &mut Findings, state: &State) {
     if unserved > 0 {
         findings.critical(
             "segments-unserved",
-            format!("reads wait, because no query node holds {unserved} of the segments"),
-            "run `quorate query-node list`: add a node if none has room, and read the log of one that keeps loading",
+            format!("reads are blocked because no query node serves {unserved} of the segments"),
+            "run `quorate query-node list`; add a node if all nodes are full, or check the log of any node that is stuck loading",
         );
     }
 }
@@ -252,9 +254,12 @@ async fn ticks(findings: &mut Findings, api: &Api) -> Result<(), Status> {
         else {
             continue;
         };
-        let cause = format!("reads wait for the tick of the {of}, which is {} s behind", lag_ms / 1_000);
+        let cause =
+            format!("reads are blocked because the time tick of the {of} is {} s behind", lag_ms / 1_000);
         let next = match unread {
-            Some(_) => "start a writer: `quorate channel list` shows the channel that none reads".to_owned(),
+            Some(_) => {
+                "start a writer; `quorate channel list` shows which channel is not being read".to_owned()
+            }
             None => format!("restart {slowest_name}, or run `quorate participant remove {slowest}`"),
         };
         findings.critical("tick-stuck", cause, &next);
@@ -289,8 +294,8 @@ fn source(findings: &mut Findings, name: &str, status: &pb::SourceStatus) {
         if !observed.error.is_empty() {
             findings.warning(
                 "migration-paused",
-                format!("task {task} has paused at source {name}: {}", observed.error),
-                &format!("mend that, and run `quorate task resume {task}`"),
+                format!("migration task {task} is paused on source {name}: {}", observed.error),
+                &format!("fix the cause, and then run `quorate task resume {task}`"),
             );
         } else if !status.waiting.is_empty()
             && subtask.expected() == pb::Stage::Running
@@ -298,8 +303,8 @@ fn source(findings: &mut Findings, name: &str, status: &pb::SourceStatus) {
         {
             findings.warning(
                 "migration-waits",
-                format!("task {task} has no worker for source {name}: {}", status.waiting),
-                "start one: `quorate worker run --help`",
+                format!("migration task {task} has no worker for source {name}: {}", status.waiting),
+                "start a migration worker; see `quorate worker run --help`",
             );
         }
     }

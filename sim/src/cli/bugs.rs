@@ -36,49 +36,51 @@ enum Format {
 
 #[derive(Args)]
 pub(super) struct BugArgs {
-    /// The bugs, by their names or the first words of them; default: on the core level those of the gate, on the stack
-    /// level every bug below the core.
+    /// Names or name prefixes of the bugs to plant [default: at the core level, the bugs that `--gate`
+    /// checks; at the stack level, all bugs outside the core].
     #[arg(value_name = "BUG")]
     keys: Vec<String>,
-    /// Every bug: on the core level, those of the core; on the stack level, those below it.
+    /// Plant every bug that belongs to the selected simulation level.
     #[arg(long, conflicts_with_all = ["keys", "gate"])]
     all: bool,
-    /// Print the bugs, and run nothing.
+    /// List the bugs without running any seeds.
     #[arg(long)]
     list: bool,
-    /// Run the gate of the level: each bug of its list must be noticed within its number of seeds.
+    /// Run the regression check: fail unless each required bug is detected within its allowed number of
+    /// seeds.
     #[arg(long)]
     gate: bool,
-    /// Only the bugs that change this file or one below this folder, such as core/src/state/jobs.
+    /// Plant only bugs in this source file or directory, such as core/src/state/jobs.
     #[arg(long, value_name = "PATH")]
     folder: Vec<PathBuf>,
-    /// Only this part of the bugs, such as 2/8.
+    /// Plant only one shard of the bugs, such as 2/8 for the second of eight.
     #[arg(long, value_name = "PART/OF", value_parser = shard)]
     shard: Option<Shard>,
-    /// Note each bug that the gate finds in this file. The same build skips those, and another tries their seeds first.
+    /// Record detected bugs in this file. A rerun of the same build skips them, and a different build tries
+    /// their recorded seeds first.
     #[arg(long, value_name = "FILE", requires = "gate")]
     journal: Option<PathBuf>,
-    /// At most so many seeds a bug. With `--gate`, bugs that need more are left out.
+    /// Maximum number of seeds per bug. With `--gate`, bugs that need more seeds are skipped.
     #[arg(long, default_value_t = 20_000)]
     seeds: u64,
-    /// Seeds a bug even when enough of them have noticed it, so that the influence of faults is seen.
+    /// Minimum number of seeds per bug, used to measure which faults expose it.
     #[arg(long, default_value_t = 100)]
     least: u64,
-    /// Enough seeds have noticed a bug.
+    /// Stop testing a bug after this many seeds have detected it.
     #[arg(long, default_value_t = 30)]
     detections: u64,
-    /// The first seed.
+    /// The seed to start from.
     #[arg(long, default_value_t = 0)]
     first: u64,
-    /// Time of one core a bug, such as 30s or 2m.
+    /// Time budget per bug on one CPU core, such as 30s or 2m.
     #[arg(long, default_value = "60s", value_parser = length_of_time)]
     budget: Duration,
-    /// Bugs at the same time, on the core level or in a gate [default: one a core].
+    /// Number of bugs to test in parallel, at the core level or with `--gate` [default: one per CPU].
     #[arg(long, short)]
     jobs: Option<usize>,
     #[command(flatten)]
     level: LevelArg,
-    /// How to print the table.
+    /// Output format.
     #[arg(long, short, value_enum, default_value_t = Format::Text)]
     output: Format,
     #[command(flatten)]

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 #[derive(Args)]
 pub(super) struct GoldenArgs {
-    /// Compare the table with this file: a difference ends with code 1.
+    /// Compare the table with this file, and exit with code 1 if they differ.
     #[arg(long, value_name = "FILE", conflicts_with = "write")]
     check: Option<PathBuf>,
     /// Write the table to this file.

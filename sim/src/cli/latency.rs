@@ -13,13 +13,13 @@ use std::{fmt::Write, ops::Range};
 
 #[derive(Args)]
 pub(super) struct LatencyArgs {
-    /// Which seeds: FIRST..END, the end not included, or one number.
+    /// Seeds to run: one number, or FIRST..END with END excluded.
     #[arg(long, default_value = "0..2000", value_parser = seeds)]
     seeds: Range<u64>,
-    /// On how many threads [default: one a core].
+    /// Number of threads [default: one per CPU].
     #[arg(long, short)]
     jobs: Option<usize>,
-    /// Run one fixed plan with the default settings instead, and fail if a time is above its ceiling.
+    /// Run one fixed plan with default settings, and fail if any latency exceeds its limit.
     #[arg(long, conflicts_with_all = ["check", "write", "duration", "no_faults", "jobs"])]
     ceilings: bool,
     #[command(flatten)]

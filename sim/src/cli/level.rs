@@ -9,15 +9,15 @@ use clap::{Args, ValueEnum};
 /// A level, as it is named on the command line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Named {
-    /// The cores of masters and agents in a plain event loop: fast, with every fault.
+    /// Run only the sans-IO cores of masters and executors. This level is fast and supports every fault.
     Core,
-    /// Driver, storage, services and client library as well, on a simulated runtime.
+    /// Also run the real driver, storage, services and client library, on a simulated runtime.
     Stack,
 }
 
 #[derive(Args)]
 pub(crate) struct LevelArg {
-    /// Which parts of the product are real [default: core; of `cargo sim-stack`: stack].
+    /// Simulation level: how much of the real code runs [default: core, or stack under `cargo sim-stack`].
     #[arg(long, value_enum)]
     level: Option<Named>,
 }

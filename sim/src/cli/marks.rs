@@ -13,28 +13,28 @@ use std::ops::Range;
 /// How the table is printed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Format {
-    /// For people.
+    /// Human-readable text.
     Text,
-    /// For scripts: one line.
+    /// One line of JSON.
     Json,
-    /// For a page.
+    /// A Markdown table.
     Markdown,
 }
 
 #[derive(Args)]
 pub(crate) struct MarksArgs {
-    /// Which seeds: FIRST..END, the end not included, or one number.
+    /// Seeds to run: one number, or FIRST..END with END excluded.
     #[arg(long, default_value = "0..5000", value_parser = seeds)]
     seeds: Range<u64>,
-    /// On how many threads [default: one a core].
+    /// Number of threads [default: one per CPU].
     #[arg(long, short)]
     jobs: Option<usize>,
     #[command(flatten)]
     level: LevelArg,
-    /// How to print the table.
+    /// Output format.
     #[arg(long, short, value_enum, default_value_t = Format::Text)]
     output: Format,
-    /// Also print, for the rarest marks, which kinds of faults lead to them and which keep seeds from them.
+    /// Also show which fault types make the rarest coverage marks more or less likely to be reached.
     #[arg(long)]
     swarm: bool,
     #[command(flatten)]

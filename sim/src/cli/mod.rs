@@ -33,9 +33,9 @@ use crate::{
 use clap::{Args, Parser, Subcommand};
 use std::process::ExitCode;
 
-/// Breaks a simulated cluster on purpose, and checks that nothing that it promised was lost.
+/// Injects faults into a simulated Quorate cluster, and checks that its guarantees hold.
 ///
-/// A seed makes a plan, and the plan is what runs: the same seed gives the same run, event by event.
+/// Each seed generates a plan of workloads and faults. The same seed always produces the same run.
 #[derive(Parser)]
 #[command(name = "quorate-sim", version, after_help = EXAMPLES)]
 struct Cli {
@@ -65,29 +65,30 @@ Exit codes: 0 clean, 1 a rule did not hold or a mark was not reached, 2 wrong us
 
 #[derive(Subcommand)]
 enum Command {
-    /// Runs many seeds.
+    /// Run many seeds and check the invariants.
     Run(run::RunArgs),
-    /// Runs one seed or plan and prints its event log, its hash, and what failed.
+    /// Run one seed or plan, and print its event log, hash and failures.
     Replay(replay::ReplayArgs),
-    /// Runs a node's tape on the core and compares what comes out with what came out when it was recorded.
+    /// Replay a master's recorded inputs (a tape), and check that the outputs match the recording.
     Tape(tape::TapeArgs),
-    /// Runs seeds, and prints how long failover, jobs and moved tasks took.
+    /// Measure the latency of failover, jobs and task rescheduling across many seeds.
     Latency(latency::LatencyArgs),
-    /// Makes a failing plan small, and writes it with its log and, on the core level, a timeline into a directory.
+    /// Minimize a failing plan, and save it with its log. At the core level, also save a timeline.
     Shrink(shrink::ShrinkArgs),
-    /// Plants bugs one at a time, and says how soon each is noticed, by what, and under which faults.
+    /// Plant known bugs one at a time, and report how quickly each is detected, by which check, and under
+    /// which faults.
     Bugs(bugs::BugArgs),
-    /// Runs many seeds, and lists the places in the product that they reached, the rarest first.
+    /// Run many seeds and list the coverage marks that they reached, rarest first.
     Marks(marks::MarksArgs),
-    /// Lists the options of requests that no seed uses, and the settings that no seed varies.
+    /// List the request options that no seed uses, and the settings that no seed varies.
     Options(options::OptionArgs),
-    /// Merges, lists and draws what `run --keep` has kept: searches and groups of failures, by commit.
+    /// List, merge or chart the results saved by `run --keep`, grouped by commit.
     Results(results::ResultArgs),
-    /// Says how fast the core level is on one thread, with and without oracles.
+    /// Measure single-threaded simulation speed at the core level, with and without invariant checks.
     Speed(speed::SpeedArgs),
-    /// Says what a large fleet costs its leader, in time and memory.
+    /// Measure the time and memory that a leader needs to manage a large fleet.
     Fleet(fleet::FleetArgs),
-    /// Prints the plan of a seed as JSON.
+    /// Print the plan that a seed generates, as JSON.
     Plan {
         /// The seed.
         seed: u64,
@@ -96,7 +97,7 @@ enum Command {
         #[command(flatten)]
         limits: LimitArgs,
     },
-    /// Runs one seed and prints the hash of everything that happened.
+    /// Run one seed and print the hash of all its events.
     Hash {
         /// The seed.
         seed: u64,
@@ -108,10 +109,10 @@ enum Command {
 /// What generated plans stay within.
 #[derive(Args)]
 pub(crate) struct LimitArgs {
-    /// Length of the phase with faults, in simulated seconds: one number, or a range such as 10..30.
+    /// Length of the fault injection phase, in simulated seconds: one number, or a range such as 10..30.
     #[arg(long, default_value = "10..30", value_parser = seconds)]
     pub(crate) duration: (u64, u64),
-    /// No faults, and a network that loses nothing.
+    /// Disable fault injection and network message loss.
     #[arg(long)]
     pub(crate) no_faults: bool,
 }
@@ -247,7 +248,7 @@ pub(crate) fn print_failure(seed: u64, outcome: &FullOutcome) {
 /// A bug that is planted on purpose.
 #[derive(Args)]
 pub(crate) struct BugArgs {
-    /// Plant this bug: one of those that `cargo planted sim bugs --list` prints.
+    /// Plant this bug. To list the available bugs, run `cargo planted sim bugs --list`.
     #[arg(long, value_name = "BUG", value_parser = planted::named)]
     bug: Option<Bug>,
 }

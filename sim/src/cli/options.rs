@@ -7,7 +7,7 @@ use std::ops::Range;
 
 #[derive(Args)]
 pub(super) struct OptionArgs {
-    /// Which seeds: FIRST..END, the end not included. They run only until each option has been used.
+    /// Seeds to run: FIRST..END with END excluded. The search stops once every option has been used.
     #[arg(long, default_value = "0..300", value_parser = seeds)]
     seeds: Range<u64>,
     #[command(flatten)]

@@ -57,25 +57,25 @@ impl PlanSource {
 
 #[derive(Args)]
 pub(super) struct ReplayArgs {
-    /// The seed, or the file of a plan.
+    /// The seed or plan file to run.
     #[arg(value_name = "SEED|PLAN.json", value_parser = PlanSource::parse)]
     plan: PlanSource,
-    /// Print events from this simulated second on.
+    /// Start printing events at this simulated time, in seconds.
     #[arg(long, default_value_t = 0.0)]
     from: f64,
-    /// Also draw the run: one HTML file that needs nothing else (core level).
+    /// Also write a timeline of the run as a self-contained HTML file (core level only).
     #[arg(long, value_name = "FILE")]
     timeline: Option<PathBuf>,
-    /// Print no events, only what came of it.
+    /// Print only the result, without the events.
     #[arg(long, short)]
     quiet: bool,
-    /// Print messages between masters, writes and heartbeats as well.
+    /// Also print messages between masters, writes and heartbeats.
     #[arg(long, short)]
     verbose: bool,
-    /// Print text, or one line of JSON about what came of it and no events.
+    /// Output format. JSON output is one line with the result and no events.
     #[arg(long, short, value_enum, default_value_t = Format::Text)]
     output: Format,
-    /// Write a tape of each run of each master into this directory.
+    /// Record each master's inputs in this directory, with one tape per process start.
     #[arg(long, value_name = "DIR")]
     tape: Option<PathBuf>,
     #[command(flatten)]

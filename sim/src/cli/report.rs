@@ -18,9 +18,9 @@ use std::{fs::OpenOptions, path::Path};
 /// How a command prints.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Format {
-    /// For people.
+    /// Human-readable text.
     Text,
-    /// For scripts.
+    /// JSON for scripts.
     Json,
 }
 

@@ -12,9 +12,9 @@ use std::path::PathBuf;
 /// How the results are printed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Format {
-    /// Tables for people.
+    /// Human-readable tables.
     Table,
-    /// For scripts: one object.
+    /// One JSON object.
     Json,
 }
 
@@ -29,34 +29,37 @@ enum Level {
 
 #[derive(Args)]
 pub(super) struct ResultArgs {
-    /// Files that `run --keep` wrote, of any number of machines.
+    /// Result files written by `run --keep`, from any number of machines.
     #[arg(value_name = "FILE", required = true)]
     files: Vec<PathBuf>,
-    /// Only commits that begin with this.
+    /// Show only commits whose id starts with this prefix.
     #[arg(long)]
     commit: Option<String>,
-    /// Only groups of failures whose rule holds this text.
+    /// Show only failures whose invariant contains this text.
     #[arg(long)]
     rule: Option<String>,
-    /// Only this level.
+    /// Show only results from this simulation level.
     #[arg(long, value_enum)]
     level: Option<Level>,
-    /// Nothing before this: a date such as 2026-03-01, or a length of time such as 7d or 12h.
+    /// Show only results since a date, such as 2026-03-01, or from a recent period, such as 7d or 12h.
     #[arg(long, value_name = "TIME", value_parser = |text: &str| Timestamp::since(text, Timestamp::now()))]
     since: Option<Timestamp>,
-    /// How to print them.
+    /// Output format.
     #[arg(long, short, value_enum, default_value_t = Format::Table)]
     output: Format,
-    /// Also draw them: one HTML file that needs nothing else.
+    /// Also write a self-contained HTML report to this file.
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
-    /// Also write all that is in the files into one, within the bounds below. It may be one of the files.
+    /// Also merge the inputs into this file, which may itself be an input. The limits set by
+    /// `--keep-failures` and `--keep-searches` apply.
     #[arg(long, value_name = "FILE")]
     merge: Option<PathBuf>,
-    /// Failing seeds that are kept of one signature and commit: the fastest, then the oldest.
+    /// Number of failing seeds to keep per failure signature and commit. The fastest seeds are preferred, and
+    /// then the oldest.
     #[arg(long, value_name = "COUNT", default_value_t = FAILURES_MAX, value_parser = count)]
     keep_failures: usize,
-    /// Searches that are kept of one commit and level: those that failed, then the newest.
+    /// Number of searches to keep per commit and level. Searches that found failures are preferred, and then
+    /// the newest.
     #[arg(long, value_name = "COUNT", default_value_t = SEARCHES_MAX, value_parser = count)]
     keep_searches: usize,
 }

@@ -28,60 +28,61 @@ use std::{
 
 #[derive(Args)]
 pub(crate) struct RunArgs {
-    /// Which seeds: FIRST..END, the end not included, or one number [default: 0..1000; with --budget: without an end].
+    /// Seeds to run: one number, or FIRST..END with END excluded [default: 0..1000, or unlimited with
+    /// --budget].
     #[arg(long, value_parser = seeds)]
     pub(super) seeds: Option<Range<u64>>,
-    /// Only this part of the seeds, such as 2/8: several machines search together.
+    /// Run only one shard of the seeds, such as 2/8, to split a search across machines.
     #[arg(long, value_name = "PART/OF", value_parser = shard)]
     pub(super) shard: Option<Shard>,
-    /// Begin no seed after this time, such as 60s or 5m.
+    /// Stop starting new seeds after this time, such as 60s or 5m.
     #[arg(long, value_parser = length_of_time)]
     pub(super) budget: Option<Duration>,
-    /// On how many threads [default: one a core].
+    /// Number of threads [default: one per CPU].
     #[arg(long, short)]
     pub(super) jobs: Option<usize>,
     #[command(flatten)]
     pub(super) level: LevelArg,
-    /// Let no oracle look (to measure what they cost).
+    /// Disable the invariant checks, to measure their overhead.
     #[arg(long)]
     pub(super) no_oracles: bool,
-    /// Run each seed twice: both runs must be the same, event by event.
+    /// Run each seed twice, and fail unless both runs produce identical events.
     #[arg(long)]
     pub(super) check_determinism: bool,
-    /// Record a tape of each run of each master, and replay it on the core: the outputs must be the same.
+    /// Record and replay every master's inputs, and fail unless the outputs match.
     #[arg(long)]
     pub(super) check_tapes: bool,
-    /// Fail also if there is a mark that no seed reached (core level: the other cannot reach them all).
+    /// Also fail if any coverage mark is never reached. Only the core level can reach every mark.
     #[arg(long)]
     pub(super) all_marks: bool,
-    /// Fail also if a rule of this level had something to judge in fewer than one seed of fifty.
+    /// Also fail if any invariant of this level is exercised by fewer than 2% of the seeds.
     #[arg(long, conflicts_with = "no_oracles")]
     pub(super) all_rules: bool,
-    /// Begin no more seeds after so many have failed.
+    /// Stop starting new seeds after this many failures.
     #[arg(long, default_value_t = 20)]
     pub(super) max_failures: usize,
-    /// Print text, or one line of JSON for each failure and one for the whole.
+    /// Output format. JSON output has one line per failure and a summary line.
     #[arg(long, short, value_enum, default_value_t = Format::Text)]
     pub(super) output: Format,
-    /// Also write a JUnit report: one test case a rule.
+    /// Also write a JUnit report with one test case per invariant.
     #[arg(long, value_name = "FILE")]
     pub(super) junit: Option<PathBuf>,
-    /// Also append what came of it to this file: lines of JSON for `results`.
+    /// Also append the results to this file as JSON lines, for the `results` command.
     #[arg(long, value_name = "FILE")]
     pub(super) keep: Option<PathBuf>,
-    /// The commit that is kept [default: that of the work tree].
+    /// The commit id to record with the results [default: the checked-out commit].
     #[arg(long, value_name = "ID", requires = "keep", value_parser = parse_commit)]
     pub(super) commit: Option<String>,
-    /// Do not shrink what fails.
+    /// Do not minimize failing plans.
     #[arg(long)]
     pub(super) no_shrink: bool,
-    /// Shrink one failing seed of each broken rule for so long.
+    /// Time to spend minimizing one failing seed for each violated invariant.
     #[arg(long, value_name = "TIME", default_value = "10s", value_parser = length_of_time)]
     pub(super) shrink_budget: Duration,
-    /// Where the shrunk plans, their logs and their timelines are written.
+    /// Directory for minimized plans, their logs and their timelines.
     #[arg(long, value_name = "DIR", default_value = repro::ROOT)]
     pub(super) repro: PathBuf,
-    /// Also print how often and in how many seeds each oracle looked, and what happened how often.
+    /// Also print event counts, and how often and in how many seeds each invariant was checked.
     #[arg(long, short)]
     pub(super) verbose: bool,
     #[command(flatten)]

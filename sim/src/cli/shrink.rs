@@ -21,25 +21,25 @@ use std::{
 
 #[derive(Args)]
 pub(super) struct ShrinkArgs {
-    /// The failing seed, or the file of a failing plan.
+    /// The failing seed or plan file.
     #[arg(value_name = "SEED|PLAN.json", value_parser = PlanSource::parse, required_unless_present = "bugs")]
     plan: Option<PlanSource>,
-    /// Begin no more runs after this time, such as 60s, 500ms or 2m.
+    /// Stop starting new runs after this time, such as 60s, 500ms or 2m.
     #[arg(long, default_value = "60s", value_parser = length_of_time)]
     budget: Duration,
-    /// On how many threads; default: one a core.
+    /// Number of threads [default: one per CPU].
     #[arg(long, short = 'j')]
     jobs: Option<usize>,
-    /// Where the directory with the shrunk plan is made.
+    /// Parent directory for the minimized plan and its logs.
     #[arg(long, value_name = "DIR", default_value = repro::ROOT)]
     out: PathBuf,
-    /// Shrink one failing seed of each planted bug, and print a table.
+    /// Minimize one failing seed for each planted bug, and print a summary table.
     #[arg(long, conflicts_with = "plan")]
     bugs: bool,
-    /// Which seeds are looked at for each planted bug.
+    /// Seeds to search for each planted bug.
     #[arg(long, default_value = "0..2000", value_parser = seeds, requires = "bugs")]
     seeds: Range<u64>,
-    /// Print text, or a line of JSON for each plan and, of a table, one for the whole.
+    /// Output format. JSON output has one line per plan, plus a summary line with `--bugs`.
     #[arg(long, short, value_enum, default_value_t = Format::Text)]
     output: Format,
     #[command(flatten)]

@@ -7,16 +7,16 @@ use std::time::Instant;
 
 #[derive(Args)]
 pub(super) struct SpeedArgs {
-    /// Masters of the cluster.
+    /// Number of masters in the cluster.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..=9))]
     masters: u8,
-    /// Operations a second of all clients together, half of them changes.
+    /// Total client operations per second. Half of them are writes.
     #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u16).range(1..=1_000))]
     rate: u16,
-    /// Simulated seconds of each run.
+    /// Length of each run, in simulated seconds.
     #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u16).range(5..=600))]
     seconds: u16,
-    /// Runs; the middle one is printed.
+    /// Number of runs. The median result is printed.
     #[arg(long, default_value_t = 9, value_parser = clap::value_parser!(u8).range(1..))]
     runs: u8,
 }

@@ -25,19 +25,19 @@ const LINE_BYTES: usize = 400;
 
 #[derive(Args)]
 pub(super) struct TapeArgs {
-    /// The tape: of `replay --tape`, or of `quorate server --record-tape`.
+    /// A tape recorded by `replay --tape` or `quorate server --record-tape`.
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// For the tape of a simulated master: the number that `replay --tape` has printed, if any.
+    /// For a simulated master's tape, the value that `replay --tape` printed for this option, if any.
     #[arg(long, value_name = "N", default_value_t = 0)]
     piece_items: usize,
-    /// Print the inputs as well.
+    /// Also print the recorded inputs.
     #[arg(long)]
     print: bool,
-    /// Print inputs from this number on.
+    /// Start printing at this input number.
     #[arg(long, value_name = "N", default_value_t = 1, requires = "print")]
     from: u64,
-    /// Print text, or one line of JSON about what came of it, and one for each input that is printed.
+    /// Output format. JSON output has one line per printed input and one line for the result.
     #[arg(long, short, value_enum, default_value_t = Format::Text)]
     output: Format,
     // With a planted bug, the tape of a healthy run must differ, which tests the comparison.

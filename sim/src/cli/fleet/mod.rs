@@ -20,14 +20,16 @@ const JOB_TASKS: u64 = 1_000;
 
 #[derive(Args)]
 pub(super) struct FleetArgs {
-    /// Executors. Ten tasks are queued for each, one is placed for each, and a tenth of them die. Then come a system
-    /// job, and tasks that preempt.
+    /// Number of executors. The benchmark queues ten tasks and places one task per executor, and then kills
+    /// 10% of the executors. It ends with a system job and preemption.
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(100..=FLEET as u64))]
     executors: u64,
-    /// Instead: so many sources of a migration, each with a task and a worker. A tenth of the workers die, and as many stand by.
+    /// Benchmark this many migration sources instead, each with one task and one worker. Then 10% of the
+    /// workers fail over to standbys.
     #[arg(long, conflicts_with = "executors", value_parser = clap::value_parser!(u64).range(10..=SOURCES as u64 * 9 / 10))]
     sources: Option<u64>,
-    /// Instead: so many flushed segments, on a query node for each thousand. A tenth of the nodes die, and one joins.
+    /// Benchmark this many flushed segments instead, with one query node per 1,000 segments. Then 10% of the
+    /// nodes fail and one node joins.
     #[arg(long, conflicts_with_all = ["executors", "sources"], value_parser = clap::value_parser!(u64).range(10_000..=SEGMENTS as u64 / 2))]
     segments: Option<u64>,
 }

@@ -101,11 +101,11 @@ impl Metrics {
             }
         }
 
-        page.0.register("grpc_server_started", "Calls that have begun, over gRPC or as JSON", started);
-        page.0.register("grpc_server_handled", "Calls that have ended", handled);
+        page.0.register("grpc_server_started", "Number of gRPC and JSON calls started", started);
+        page.0.register("grpc_server_handled", "Number of gRPC and JSON calls completed", handled);
         page.0.register(
             "grpc_server_handling_seconds",
-            "How long calls with a single answer took",
+            "Latency of calls that return a single response",
             self.call_seconds.clone(),
         );
     }

@@ -177,36 +177,40 @@ impl Metrics {
     fn describe_network(&self, page: &mut Page, quotas: &QuotaRegistry, logins: &Logins, security: &Security) {
         let peers: Vec<_> = lock(&self.node.work().peers).iter().map(|(peer, traffic)| (hex(*peer), *traffic)).collect();
         let each = || peers.iter();
-        page.counters("etcd_network_peer_sent_bytes", "Bytes to each peer", "To", each().map(|it| (&it.0, it.1.sent_bytes)));
-        page.counters("etcd_network_peer_received_bytes", "Bytes from each peer", "From", each().map(|it| (&it.0, it.1.received_bytes)));
-        page.counters("etcd_network_peer_sent_failures", "Streams to each peer that failed", "To", each().map(|it| (&it.0, it.1.failures)));
-        page.gauges("etcd_network_active_peers", "Whether a peer is connected", "Remote", each().map(|it| (&it.0, it.1.connected.into())));
-        page.0.register("etcd_network_peer_round_trip_time_seconds", "How long each peer takes to answer", self.round_trips.clone());
-        page.counter("etcd_network_client_grpc_received_bytes", "Bytes of clients' requests", self.received_bytes.load(Relaxed));
-        page.counter("etcd_network_client_grpc_sent_bytes", "Bytes of the answers", self.sent_bytes.load(Relaxed));
-        page.gauge("quorate_client_connections", "Open connections of clients", quotas.connections.load(Relaxed));
+        page.counters("etcd_network_peer_sent_bytes", "Bytes sent to each peer", "To", each().map(|it| (&it.0, it.1.sent_bytes)));
+        page.counters("etcd_network_peer_received_bytes", "Bytes received from each peer", "From", each().map(|it| (&it.0, it.1.received_bytes)));
+        page.counters("etcd_network_peer_sent_failures", "Number of failed streams to each peer", "To", each().map(|it| (&it.0, it.1.failures)));
+        page.gauges("etcd_network_active_peers", "1 if the peer is connected, otherwise 0", "Remote", each().map(|it| (&it.0, it.1.connected.into())));
+        page.0.register("etcd_network_peer_round_trip_time_seconds", "Round-trip time to each peer", self.round_trips.clone());
+        page.counter("etcd_network_client_grpc_received_bytes", "Bytes received from clients", self.received_bytes.load(Relaxed));
+        page.counter("etcd_network_client_grpc_sent_bytes", "Bytes sent to clients", self.sent_bytes.load(Relaxed));
+        page.gauge("quorate_client_connections", "Number of open client connections", quotas.connections.load(Relaxed));
         let memory: usize = quotas.memory.iter().map(|it| it.load(Relaxed)).sum();
-        page.gauge("quorate_client_memory_bytes", "Their unfinished requests and unread answers", memory as u64);
-        page.counter("quorate_limit_delays", "Requests that waited for the rate of their user or address", quotas.slowed.load(Relaxed));
-        page.counter("quorate_limit_refusals", "Refusals for a limit of rate, memory or connections", quotas.refused.load(Relaxed));
+        page.gauge("quorate_client_memory_bytes", "Memory used by incomplete client requests and unread responses", memory as u64);
+        page.counter("quorate_limit_delays", "Number of requests delayed by a per-user or per-address rate limit", quotas.slowed.load(Relaxed));
+        page.counter("quorate_limit_refusals", "Number of rejections caused by a rate, memory or connection limit", quotas.refused.load(Relaxed));
         let reached = Limit::ALL.map(|limit| (limit.name(), limit.times_reached()));
-        page.counters("quorate_connection_limits", "Connections that have reached a limit, at any port", "limit", reached);
-        page.counter("quorate_wrong_passwords", "Logins that failed", logins.wrong_passwords.load(Relaxed));
+        page.counters("quorate_connection_limits", "Number of times that a connection on any port reached a limit", "limit", reached);
+        page.counter("quorate_wrong_passwords", "Number of failed password authentications", logins.wrong_passwords.load(Relaxed));
         let ends = security.acceptors().map(|(port, it)| (port, it.tls.ends().unsigned_abs()));
-        page.gauges("quorate_certificate_expiry_timestamp_seconds", "When a certificate, or its authority, expires", "port", ends);
+        page.gauges("quorate_certificate_expiry_timestamp_seconds", "Unix time at which the port's certificate or its CA expires", "port", ends);
         let stale = security.acceptors().map(|(port, it)| (port, it.tls.is_stale().into()));
-        page.gauges("quorate_certificate_reload_failed", "Whether its files have changed, and cannot be used", "port", stale);
+        page.gauges("quorate_certificate_reload_failed", "1 if the port's certificate files changed and could not be loaded, otherwise 0", "port", stale);
         let refused = security.acceptors().map(|(port, it)| (port, it.refused.load(Relaxed)));
-        page.counters("quorate_tls_handshake_failures", "Connections without TLS, or with a certificate that is refused", "port", refused);
+        page.counters("quorate_tls_handshake_failures", "Number of connections rejected for not using TLS or for an invalid certificate", "port", refused);
     }
 
     fn describe_process(&self, page: &mut Page) {
         #[cfg(not(madsim))]
         process::describe(page);
-        page.gauge("process_start_time_seconds", "When the master started", self.started_ms / 1_000);
+        page.gauge(
+            "process_start_time_seconds",
+            "Unix time at which the master started",
+            self.started_ms / 1_000,
+        );
         page.gauges(
             "quorate_version",
-            "The version of the program",
+            "Always 1. The label holds the version of the Quorate binary",
             "version",
             [(env!("CARGO_PKG_VERSION"), 1)],
         );
@@ -215,8 +219,8 @@ impl Metrics {
 
 #[rustfmt::skip]
 fn describe_operations(page: &mut Page, operations: &Operations) {
-    page.counter("etcd_mvcc_range", "Ranges that this master was asked for", operations.ranges.load(Relaxed));
-    page.counter("etcd_mvcc_put", "Puts that this master was asked for", operations.puts.load(Relaxed));
-    page.counter("etcd_mvcc_delete", "Deletes that this master was asked for", operations.deletes.load(Relaxed));
-    page.counter("etcd_mvcc_txn", "Calls at this master that have changed keys", operations.changes.load(Relaxed));
+    page.counter("etcd_mvcc_range", "Number of range operations requested through this master", operations.ranges.load(Relaxed));
+    page.counter("etcd_mvcc_put", "Number of put operations requested through this master", operations.puts.load(Relaxed));
+    page.counter("etcd_mvcc_delete", "Number of delete operations requested through this master", operations.deletes.load(Relaxed));
+    page.counter("etcd_mvcc_txn", "Number of calls to this master that modified keys", operations.changes.load(Relaxed));
 }

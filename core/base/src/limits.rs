@@ -10,9 +10,9 @@ pub use sources::*;
 
 use core::time::Duration;
 
-/// A client's request, encoded, in bytes.
+/// Maximum size of an encoded client request, in bytes.
 pub const REQUEST_BYTES: usize = 1_536 * 1024;
-/// A call of etcd's API at a master whose `--max-request-bytes` allows it, encoded, in bytes.
+/// Highest value of `--max-request-bytes`, which sets the request size limit of the etcd API, in bytes.
 pub const LARGE_REQUEST_BYTES: usize = 32 * 1024 * 1024;
 /// The payload of one log entry, in bytes: a request of the largest size and its header fit.
 pub const ENTRY_BYTES: usize = LARGE_REQUEST_BYTES + 512 * 1024;
@@ -57,11 +57,13 @@ pub const RELEASED_ENTRIES: u64 = 32 * 1024;
 pub const WRITE_BYTES: usize = 1024 * 1024;
 /// Reads that wait for their confirmation, or until their index is applied.
 pub const PENDING_READS: usize = 16 * 1024;
-/// Client requests, and forwarded ones, that wait for an answer.
+/// Maximum number of requests in progress on one master, including forwarded requests.
 pub const PENDING_REQUESTS: usize = 16 * 1024;
 /// Requests that may wait beyond [`PENDING_REQUESTS`] if they renew leases of keys, because leases expire under any load.
 pub const PENDING_KEEP_ALIVES: usize = 16 * 1024;
-/// The longest request timeout that may be configured. A node remembers each request for so long.
+/// Longest request timeout that can be configured.
+///
+/// A node remembers each request for this long.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// A log segment on disk, in bytes; the batch that crosses this size is its last.
 pub const WAL_SEGMENT_BYTES: u64 = 64 * 1024 * 1024;
@@ -78,37 +80,37 @@ pub const WAL_RECORD_BYTES: usize = ENTRY_BYTES + APPEND_BYTES;
 pub const SNAPSHOTS_KEPT: usize = 2;
 /// One record of a tape, in bytes: the largest input is a request over its own limit, which the node refuses.
 pub const TAPE_RECORD_BYTES: usize = 8 * 1024 * 1024;
-/// Voters of a cluster.
+/// Maximum number of voters in a cluster.
 pub const VOTERS: usize = 9;
-/// Learners of a cluster.
+/// Maximum number of learners in a cluster.
 pub const LEARNERS: usize = 16;
 
-/// A key of the key-value space, in bytes.
+/// Maximum size of a key in Quorate's own key-value API, in bytes.
 pub const KEY_BYTES: usize = 4 * 1024;
-/// A value of the key-value space, in bytes.
+/// Maximum size of a value in Quorate's own key-value API, in bytes.
 pub const VALUE_BYTES: usize = 1024 * 1024;
-/// Items on one page of any list.
+/// Maximum number of items on one page of a list.
 pub const PAGE_ITEMS: usize = 1_000;
-/// Items on a page when the request names no limit.
+/// Number of items on a page if the request sets no limit.
 pub const PAGE_ITEMS_DEFAULT: usize = 100;
-/// Items of one page, in bytes: the item that would exceed it starts the next page.
+/// Maximum total size of the items on one page, in bytes. Further items go on the next page.
 pub const PAGE_BYTES: usize = 2 * 1024 * 1024;
 
-/// Sessions at one time.
+/// Maximum number of open client sessions.
 pub const SESSIONS: usize = 10_000;
 /// Up to this many unanswered proposals of a leader count as sessions that are being opened, when it decides whether to close an
 /// idle one.
 pub const SESSIONS_COMING: usize = 100;
 /// The bits of a session's id: a JSON number holds each such id exactly.
 pub const SESSION_ID_BITS: u32 = 48;
-/// Answers kept for one session.
+/// Number of responses that a session retains for retries.
 pub const SESSION_REPLIES: usize = 256;
-/// Answers kept for one session, in bytes; the oldest are dropped first.
+/// Total size of the responses that a session retains, in bytes. The oldest are discarded first.
 pub const SESSION_REPLY_BYTES: usize = 4 * 1024 * 1024;
 
 /// Share of the leader's log that a learner must hold to become a voter, in percent.
 pub const PROMOTED_PERCENT: u64 = 90;
-/// Steps of one change of the membership.
+/// Maximum number of operations in one membership change.
 pub const MEMBER_CHANGES: usize = 16;
 /// Replaced data directories that are remembered for each member, so that they cannot come back; the oldest is forgotten first.
 pub const GIVEN_UP_DIRECTORIES: usize = 16;
@@ -125,25 +127,27 @@ pub const HISTORY_UNUSED: Duration = Duration::from_secs(600);
 
 /// Executors at one time, below feature level 7.
 pub const EXECUTORS: usize = 10_000;
-/// Executors at one time, from feature level 7 on.
+/// Maximum number of registered executors.
+///
+/// Applies from feature level 7 on.
 pub const FLEET: usize = 200_000;
-/// Slots of one executor, and slots that one task may take.
+/// Maximum number of slots that an executor can offer or a task can request.
 pub const EXECUTOR_SLOTS: u32 = 1_000;
 /// Reports in one heartbeat: one for every slot, and as many for attempts that have ended.
 pub const HEARTBEAT_REPORTS: usize = 2 * EXECUTOR_SLOTS as usize;
 /// Job specifications in one heartbeat's reply, limited as well to [`REQUEST_BYTES`] and one more specification; the others
 /// follow with the next reply.
 pub const HEARTBEAT_SPECIFICATIONS: usize = 64;
-/// After how long the remaining tasks of a drained executor are stopped, in milliseconds: the maximum, and what 0 stands for.
+/// Time after which a drain stops an executor's remaining tasks, in milliseconds: (maximum, default).
 pub const DRAIN_DEADLINE_MS: (u64, u64) = (2_592_000_000, 3_600_000);
-/// Drained or removed executors that are remembered while they are away; beyond that, the one that registered first is
-/// forgotten.
+/// Number of offline executors whose drain or removal is remembered. The executor that registered first is
+/// forgotten first.
 pub const DRAINED_EXECUTORS: usize = 1_024;
-/// Lost executors that are listed. Beyond that, the one that was lost first is forgotten.
+/// Number of lost executors that are listed. The oldest entry is discarded first.
 pub const LOST_EXECUTORS: usize = 256;
-/// For how long a lost executor is listed, in milliseconds: a day.
+/// How long a lost executor stays listed, in milliseconds.
 pub const LOST_LISTED_MS: u64 = 86_400_000;
-/// Logouts of one user that are remembered singly. Beyond that, all tokens end that are older than theirs.
+/// Number of logouts tracked per user. Beyond this number, all of the user's older tokens are revoked.
 pub const ENDED_LOGINS: usize = 64;
 /// How long no task is placed on an executor that could not start one, in milliseconds: the first time, and the maximum; it
 /// doubles each time.
@@ -153,24 +157,24 @@ pub const CALLS_INFLIGHT: usize = 256;
 /// How long an executor holds a dispatched attempt while it waits for the confirmation to start it, in milliseconds.
 pub const PARKED_MS: u64 = 10_000;
 
-/// Jobs at one time, ended ones included.
+/// Maximum number of jobs, including jobs that have ended.
 pub const JOBS: usize = 100_000;
-/// Ended jobs are deleted automatically, the oldest first, while there are more jobs than this. Steps and job workers go
-/// only with their parent.
+/// Number of jobs above which ended jobs are deleted automatically, oldest first. Steps and job workers are
+/// deleted only with their parent.
 pub const JOBS_KEPT: usize = 50_000;
-/// Ended jobs are also deleted while there are more tasks than this.
+/// Number of tasks above which ended jobs are deleted automatically.
 pub const TASKS_KEPT: usize = 1_000_000;
 /// Ended jobs that one entry deletes, with all their tasks; the next entry deletes the others.
 pub const FORGOTTEN_JOBS: usize = 64;
-/// How long an ended job is kept, in milliseconds: the maximum, and what 0 stands for.
+/// How long a job is retained after it ends, in milliseconds: (maximum, default).
 pub const JOB_KEEP_MS: (u64, u64) = (315_360_000_000, 604_800_000);
-/// Tasks of one job.
+/// Maximum number of tasks in one job.
 pub const JOB_TASKS: u32 = 10_000;
-/// Arguments of a command, and variables of its environment.
+/// Maximum number of command arguments. The same limit applies to environment variables.
 pub const ARGUMENTS: usize = 256;
-/// A command's arguments in all, and its environment in all, in bytes.
+/// Maximum total size of a command's arguments, in bytes. The same limit applies to its environment.
 pub const ARGUMENT_BYTES: usize = 64 * 1024;
-/// A name: of an executor, a label, a variable, in bytes.
+/// Maximum length of a name, such as a label or variable name, in bytes.
 pub const NAME_BYTES: usize = 256;
 /// The message that says how an attempt ended, in bytes.
 pub const MESSAGE_BYTES: usize = 1024;
@@ -178,7 +182,7 @@ pub const MESSAGE_BYTES: usize = 1024;
 pub const PLACEMENTS: usize = 1_024;
 /// Leases that one entry expires, and cancels that it forces; the next entry does the others.
 pub const EXPIRIES: usize = 1_024;
-/// Kept output of one attempt, in bytes.
+/// Highest output limit that a job can set for each attempt, in bytes.
 pub const OUTPUT_BYTES: u64 = 16 * 1024 * 1024;
 /// Inputs that a driver passes to a node before it carries out the outputs.
 pub const TURN_INPUTS: usize = 256;
@@ -213,36 +217,37 @@ pub const AGENT_KEPT_OUT_MS: u64 = 10_000;
 pub const AGENT_LEAVE_MS: u64 = 5_000;
 /// Earlier registrations that an agent remembers, to refuse calls meant for them for good.
 pub const PAST_INCARNATIONS: usize = 16;
-/// The value of a pair: a label's, a variable's, in bytes.
+/// Maximum size of the value of a label or environment variable, in bytes.
 pub const PAIR_VALUE_BYTES: usize = 32 * 1024;
-/// A path or an address, in bytes.
+/// Maximum length of a path or address, in bytes.
 pub const PATH_BYTES: usize = 4 * 1024;
-/// The name of an executor, in characters.
+/// Maximum number of characters in an executor name.
 pub const EXECUTOR_NAME_CHARACTERS: usize = 63;
-/// A session's time to live, in milliseconds: the minimum, the maximum, and what 0 stands for.
+/// TTL of a client session, in milliseconds: (minimum, maximum, default).
 pub const SESSION_TTL_MS: (u64, u64, u64) = (1_000, 3_600_000, 60_000);
-/// How long a cancel may take before it is forced, in milliseconds: the maximum, and what 0 stands for.
+/// Time after which a job's cancellation is forced, in milliseconds: (maximum, default). A long stop timeout
+/// raises the default.
 pub const CANCEL_TIMEOUT_MS: (u64, u64) = (3_600_000, 10_000);
 /// How much longer than a job's stop timeout a cancel waits by default: the time to tell its executors, and to hear from them.
 pub const CANCEL_MARGIN_MS: u64 = 5_000;
-/// How long a task may take to end, in milliseconds: the maximum, and what 0 stands for.
+/// Time that a task has to shut down before it is killed, in milliseconds: (maximum, default).
 pub const STOP_TIMEOUT_MS: (u64, u64) = (300_000, 5_000);
-/// Kept output of one attempt when the request names none, in bytes.
+/// Output retained for each attempt if the job sets no limit, in bytes.
 pub const OUTPUT_BYTES_DEFAULT: u64 = 1024 * 1024;
-/// After how many failures a task is given up: the maximum, and what 0 stands for in a batch job.
+/// Number of failures after which a task is no longer retried: (maximum, default). The default applies only
+/// to batch jobs.
 pub const RETRY_FAILURES: (u32, u32) = (1_000_000, 3);
-/// Backoff after the first failure, in milliseconds: the maximum, and what 0 stands for.
+/// Backoff after a task's first failure, in milliseconds: (maximum, default).
 pub const BACKOFF_INITIAL_MS: (u64, u64) = (3_600_000, 1_000);
-/// Longest backoff after a failure, in milliseconds: the maximum, and what 0 stands for.
+/// Upper limit on a task's backoff, in milliseconds: (maximum, default).
 pub const BACKOFF_MAX_MS: (u64, u64) = (86_400_000, 60_000);
-/// Growth of the backoff with each failure, in percent: the minimum, the maximum, and what 0 stands for.
+/// Multiplier applied to the backoff after each failure, in percent: (minimum, maximum, default).
 pub const BACKOFF_GROWTH_PERCENT: (u32, u32, u32) = (100, 1_000, 200);
-/// After a task has been online for this long, its backoff starts from the beginning, in milliseconds: the maximum, and what 0
-/// stands for.
+/// Time that a task must stay online to reset its backoff, in milliseconds: (maximum, default).
 pub const BACKOFF_RESET_MS: (u64, u64) = (31_536_000_000, 600_000);
 /// How long a task waits after an executor refused it, in milliseconds.
 pub const REFUSED_WAIT_MS: u64 = 1_000;
-/// Tasks of all jobs together, ended ones included.
+/// Maximum number of tasks across all jobs, including tasks that have ended.
 pub const TASKS: usize = 2_000_000;
 /// Equally loaded executors with the same number of free slots that placement compares for one task.
 pub const PLACEMENT_TIES: usize = 16;
@@ -250,9 +255,10 @@ pub const PLACEMENT_TIES: usize = 16;
 pub const JOB_ID_TRIES: u64 = 100;
 /// Jobs that are looked at for one page of a filtered list.
 pub const JOBS_SCANNED: usize = 10_000;
-/// Ended attempts whose output an agent keeps.
+/// Number of ended attempts whose output an executor retains.
 pub const OUTPUT_ATTEMPTS: usize = 1_000;
-/// Kept output of all attempts of an agent, in bytes; that of the attempt that ended first is dropped first.
+/// Total output that an executor retains, in bytes. The output of the attempt that ended first is discarded
+/// first.
 pub const OUTPUT_TOTAL_BYTES: usize = 256 * 1024 * 1024;
 /// One chunk of an attempt's output, in bytes.
 pub const OUTPUT_CHUNK_BYTES: usize = 64 * 1024;
@@ -277,7 +283,7 @@ pub const HAND_OVER_BACKOFF: u32 = 2;
 pub const FLAPPING_REIGNS: usize = 3;
 /// The period to which [`FLAPPING_REIGNS`] applies, in longest election timeouts.
 pub const FLAPPING_WITHIN: u32 = 20;
-/// Lowest and highest priority of a member.
+/// Range of priorities for members, projects and jobs.
 pub const PRIORITIES: core::ops::RangeInclusive<i32> = -100..=100;
 
 /// How many log indexes a restored cluster skips: more than the old cluster can have used since the snapshot.
@@ -293,29 +299,29 @@ pub const INHERITED_CLIENT_IDS: u64 = 1 << 50;
 #[doc(hidden)]
 pub const FRAME_PREFIX: &[u8] = b"/_frame/";
 
-/// A name in the catalog: a collection's, a field's, in characters.
+/// Maximum number of characters in the name of a collection, partition or field.
 pub const CATALOG_NAME_CHARACTERS: usize = 255;
-/// The description of a collection, in bytes.
+/// Maximum size of a collection's description, in bytes.
 pub const DESCRIPTION_BYTES: usize = 1_024;
-/// Fields of a collection.
+/// Maximum number of fields in a collection.
 pub const FIELDS: usize = 64;
-/// The dimension of a vector.
+/// Maximum dimension of a vector field.
 pub const DIMENSION: u32 = 32_768;
-/// The longest string in a row, in bytes.
+/// Maximum length of a string field, in bytes.
 pub const STRING_BYTES: u32 = 65_535;
-/// The channels of a collection: the maximum, and what 0 stands for.
+/// Number of channels in a collection: (maximum, default).
 pub const CHANNELS: (u32, u32) = (256, 1);
-/// The size of a segment, in bytes: the minimum, the maximum, and what 0 stands for.
+/// Size of a full segment, in bytes: (minimum, maximum, default).
 pub const SEGMENT_BYTES: (u64, u64, u64) = (64 * 1024, 16 * 1024 * 1024 * 1024, 512 * 1024 * 1024);
-/// Partitions of a collection, beside the default one.
+/// Maximum number of partitions in a collection, excluding the default partition.
 pub const PARTITIONS_OF_ONE: usize = 4_096;
-/// Collections of the cluster.
+/// Maximum number of collections.
 pub const COLLECTIONS: usize = 200_000;
-/// Segments of all collections together.
+/// Maximum number of segments across all collections.
 pub const SEGMENTS: usize = 4_000_000;
-/// Demands for room in one request.
+/// Maximum number of demands in one `Segments.Assign` request.
 pub const DEMANDS: usize = 50;
-/// Segments over which the rows of one demand are spread.
+/// Maximum number of segments across which the rows of one demand are spread.
 pub const DEMANDED_SEGMENTS: u64 = 16;
 /// Segments that are looked at for one demand before another one is opened.
 pub const ROOM_SCANNED: usize = 64;
@@ -325,7 +331,7 @@ pub const ROOM_MS: u64 = 2_000;
 pub const ROOM_STEP_MS: u64 = 100;
 /// Different expiry times of assigned room that one segment keeps; room that is assigned beyond that expires with the last.
 pub const ROOMS: usize = 64;
-/// Segments in one report of a writer.
+/// Maximum number of segments in one report from a writer.
 pub const REPORTED_SEGMENTS: usize = 1_000;
 /// A segment with this share of its rows is sealed, in percent.
 pub const SEALED_PERCENT: u64 = 75;
@@ -337,38 +343,38 @@ pub const SEGMENT_AGE_MS: u64 = 86_400_000;
 pub const SEGMENT_IDLE_MS: u64 = 600_000;
 /// An idle segment is sealed only if it has at least 1/N of its rows, or none at all. This is N.
 pub const SEGMENT_IDLE_SHARE: u64 = 32;
-/// Ids in one request.
+/// Maximum number of ids allocated by one request.
 pub const IDS: u32 = 1_000_000;
 /// Records of dropped collections that one entry deletes.
 pub const CLEANED_RECORDS: usize = 1_000;
 
-/// Tenants of the cluster.
+/// Maximum number of tenants.
 pub const TENANTS: usize = 10_000;
-/// Proxies, writers and query nodes together.
+/// Maximum total number of proxies, writers and query nodes.
 pub const PARTICIPANTS: usize = 4_096;
-/// A participant's time to live, in milliseconds: the minimum, the maximum, and what 0 stands for.
+/// Lease TTL of a proxy, writer or query node, in milliseconds: (minimum, maximum, default).
 pub const PARTICIPANT_TTL_MS: (u64, u64, u64) = (1_000, 60_000, 5_000);
 /// A leader waits 1/N of a participant's time to live longer, because its clock may run faster than the participant's. This is N.
 pub const PARTICIPANT_GRACE_SHARE: u64 = 4;
-/// Channels on which one participant wants the results of searches.
+/// Maximum number of search result channels per participant.
 pub const RESULT_CHANNELS: usize = 16;
 /// The least step of the proxies' tick, in milliseconds.
 pub const TICK_INTERVAL_MS: u64 = 500;
 /// Ticks that are remembered of a writer which is ahead of others: more than there are during the longest lease.
 pub const TICKS_AHEAD: usize = 256;
-/// The time between the heartbeats of a proxy or a writer, in milliseconds: the minimum, the maximum, and the default.
+/// Heartbeat interval of proxies and writers, in milliseconds: (minimum, maximum, default).
 pub const HEARTBEAT_INTERVAL_MS: (u64, u64, u64) = (10, 1_000, 50);
 /// The least step of the proxies' tick in its feed is so many of those intervals.
 pub const HEARTBEATS_OF_TICK: u64 = 10;
-/// How long room may be set to last, in milliseconds: the minimum, and the maximum.
+/// Configurable lifetime of a reservation in a segment, in milliseconds: (minimum, maximum).
 pub const RESERVATION_MS: (u64, u64) = (500, 60_000);
 /// A tick that lags by this much counts as stuck, in milliseconds.
 pub const STUCK_TICK_MS: u64 = 30_000;
-/// The channels that one writer owns.
+/// Maximum number of channels that one writer owns.
 pub const CHANNELS_OF_WRITER: u32 = 4_096;
 /// Channels that one entry moves, and that one answer to a heartbeat hands over.
 pub const MOVED_CHANNELS: usize = 256;
-/// The copies of one segment: the maximum, and what 0 stands for.
+/// Number of replicas of a segment: (maximum, default).
 pub const REPLICAS: (u32, u32) = (16, 1);
 /// Segments whose places one entry looks at or changes.
 pub const PLACED_SEGMENTS: usize = 1_000;
@@ -380,45 +386,51 @@ pub const IMBALANCE_PERCENT: u64 = 10;
 pub const BALANCING_LOADS: u64 = 64;
 /// The flushed segments of one channel that its writer serves until they are loaded. Reads wait for further ones.
 pub const HANDED_OVER_SEGMENTS: usize = 16;
-/// Segments that one compaction replaces.
+/// Maximum number of segments that one compaction replaces.
 pub const REPLACED_SEGMENTS: usize = 64;
 /// The segments of one collection that its writers serve, in the answer about its routes.
 pub const ROUTED_OPEN_SEGMENTS: usize = 100_000;
-/// A position in a row log, in bytes.
+/// Maximum size of a row log position, in bytes.
 pub const POSITION_BYTES: usize = 256;
-/// Indexes of one query node, and in one reply.
+/// Maximum number of indexes that one query node reports, or that one response lists.
 pub const INDEXES: usize = 1_000;
-/// Messages that a feed keeps.
+/// Number of messages that a feed retains.
 pub const FEED_MESSAGES: usize = 10_000;
-/// The messages that a feed keeps, in bytes.
+/// Total size of the messages that a feed retains, in bytes.
 pub const FEED_BYTES: usize = 16 * 1024 * 1024;
-/// Settings of the shared configuration.
+/// Maximum number of settings in the shared configuration.
 pub const SETTINGS: usize = 10_000;
-/// The keys and values of all settings, in bytes. A change that replaces all of them must fit into one record of a snapshot.
+/// Maximum total size of the keys and values in the shared configuration, in bytes.
+///
+/// A change that replaces all of them must fit into one record of a snapshot.
 pub const CONFIGURATION_BYTES: usize = 768 * 1024;
-/// Prefixes in one request about the configuration.
+/// Maximum number of prefixes in one shared configuration request.
 pub const SETTING_PREFIXES: usize = 16;
 
-/// Timestamps in one request.
+/// Maximum number of timestamps allocated by one request.
 pub const TIMESTAMPS: u32 = 1 << 18;
 /// How far ahead of the clock a leader may give out timestamps before it writes a higher bound, in milliseconds.
 pub const TIMESTAMP_WINDOW_MS: u64 = 3_000;
 /// How far a new leader writes the bound ahead of timestamps that are ahead of its clock already, in milliseconds.
 pub const TIMESTAMP_WINDOW_LEAST_MS: u64 = 250;
 
-/// Operations of one transaction: the most that an operator may allow, and the default. The first also bounds all nested ones
-/// together, each counted by its depth.
+/// Configurable limit on the operations in one transaction: (maximum, default). The maximum also applies to
+/// the total of all nested operations, each weighted by its depth.
 pub const TXN_OPERATIONS: (u32, u32) = (16_384, 128);
-/// Transactions inside each other. Protobuf's decoders stop at 100 messages inside each other.
+/// Maximum nesting depth of transactions.
+///
+/// Protobuf decoders stop at 100 nested messages.
 pub const TXN_DEPTH: usize = 16;
 /// Keys that the node's loop looks at for one answer.
 pub const REPLY_KEYS: usize = 1_024;
 /// The bytes that the node's loop reads for one answer. A larger answer is read beside the loop, in pages of this size.
 pub const REPLY_KEY_BYTES: usize = 128 * 1024;
-/// The values that one transaction compares or keeps, in bytes. They are all in memory while it is applied.
+/// Maximum total size of the existing values that one transaction compares or preserves, in bytes.
+///
+/// They are all in memory while the transaction is applied.
 pub const COMPARED_VALUE_BYTES: usize = 256 * 1024 * 1024;
-/// The values from files that are in memory at once for one answer, in bytes: a range that is sorted by value, the ranges of one
-/// transaction, or the events of one revision. A plain range is read page by page, and may be larger.
+/// Maximum size of the values loaded from disk at once for one response, in bytes. This limits ranges sorted
+/// by value, ranges in a transaction, and the events of one revision. Plain ranges can be larger.
 pub const COLD_ANSWER_BYTES: usize = 1024 * 1024 * 1024;
 /// Answers of one node that wait for values from files.
 pub const COLD_ANSWERS: usize = 8_192;
@@ -437,15 +449,15 @@ pub const COMPACTION_PERIOD_MS: u64 = 10_000;
 /// Where the history is limited in bytes, revisions younger than this are kept as well, in milliseconds: watches must get the
 /// time to read a large change.
 pub const COMPACTION_DELAY_MS: u64 = 1_000;
-/// Changes of Quorate's own records, in the system store, that a master keeps for watches.
+/// Number of changes to the records under `/_frame/` that a master retains for watches.
 pub const FRAME_HISTORY: usize = 32 * 1024;
-/// The records that the changes of [`FRAME_HISTORY`] have replaced, in bytes.
+/// Total size of the old record versions under `/_frame/` that a master retains, in bytes.
 pub const FRAME_HISTORY_BYTES: u64 = 8 * 1024 * 1024;
-/// Leases of keys.
+/// Maximum number of key leases.
 pub const KEY_LEASES: usize = 2_000_000;
 /// Leases of keys that one entry renews.
 pub const RENEWED_LEASES: usize = 1_024;
-/// The time to live of a lease of keys, in seconds, as in etcd: what a shorter one is raised to, and the maximum.
+/// TTL of a key lease, in seconds: (minimum, maximum). As in etcd, a shorter TTL is raised to the minimum.
 pub const KEY_LEASE_TTL: (i64, i64) = (2, 9_000_000_000);
 /// How long a new leader ends no lease of keys, in milliseconds.
 pub const KEY_LEASE_GRACE_MS: u64 = 3_000;
@@ -461,7 +473,7 @@ pub const EXPIRED_KEYS: usize = 2_048;
 pub const MEMBER_NAME_BYTES: usize = 8 * 1024;
 /// How long a leader waits for another append, before it tells its followers of changed keys in a message of its own.
 pub const COMMIT_NEWS: Duration = Duration::from_millis(1);
-/// The memory of all watches of a master, in bytes.
+/// Maximum memory used by all watches on one master, in bytes.
 pub const WATCHES_BYTES: usize = 1024 * 1024 * 1024;
 /// What each watch counts against [`WATCHES_BYTES`] besides its keys.
 pub const WATCH_BYTES: usize = 2_048;
@@ -472,13 +484,13 @@ pub const WATCH_REPLY_BYTES: usize = 128 * 1024;
 
 /// The keys of records with secrets begin with this prefix, and so sort last. No read reaches them.
 pub const SECRET_RECORDS: &[u8] = b"~";
-/// Users, and roles.
+/// Maximum number of users. The same limit applies to roles.
 pub const USERS: usize = 10_000;
-/// The name of a user or a role, and the hash of a password, in bytes.
+/// Maximum length of a user name, role name or password hash, in bytes.
 pub const USER_NAME_BYTES: usize = 256;
-/// The roles of one user.
+/// Maximum number of roles per user.
 pub const USER_ROLES: usize = 128;
-/// One role with all its permissions, in bytes.
+/// Maximum size of a role, including its permissions, in bytes.
 pub const ROLE_BYTES: usize = 256 * 1024;
 /// The key that signs tokens, in bytes.
 pub const TOKEN_KEY_BYTES: usize = 32;
@@ -486,5 +498,5 @@ pub const TOKEN_KEY_BYTES: usize = 32;
 pub const SHOWN_KEY_BYTES: usize = 256;
 /// A client that was idle may take at once what its rate allows in this time.
 pub const THROTTLE_BURST: Duration = Duration::from_secs(1);
-/// A request that would have to wait longer for its turn is refused.
+/// Longest delay that rate limiting adds to a request. A request that would wait longer is rejected.
 pub const THROTTLE_WAIT: Duration = Duration::from_secs(3);

@@ -1,10 +1,11 @@
 //! The bounds of a migration.
 
-/// Connections that load rows into the target at once: at most, and by default.
+/// Number of connections that load rows into the target concurrently: (maximum, default).
 pub const LANES: (u32, u32) = (32, 4);
-/// Transactions of the source that one transaction of the target applies: at most, and by default.
+/// Number of source transactions batched into one target transaction: (maximum, default).
 pub const BATCH_TRANSACTIONS: (u32, u32) = (10_000, 1_000);
-/// A chunk ends with the row that takes it over this size, in bytes of SQL: at most, and by default.
+/// Size of one chunk of SQL during a full load, in bytes: (maximum, default). The last row of a chunk may
+/// take it over this size.
 pub const CHUNK_BYTES: (u32, u32) = (16 * 1024 * 1024, 1024 * 1024);
 /// How often a chunk or a batch is written before a deadlock ends the run.
 pub const CHUNK_TRIES: u32 = 10;

@@ -37,7 +37,7 @@ pub const CONNECTION_ALIVE: Duration = Duration::from_secs(3);
 /// If a client waits on a stream and nothing arrives for this long, it sends an empty batch. After the same time without an
 /// answer it gives the stream up.
 pub const STREAM_SILENCE: Duration = Duration::from_millis(300);
-/// Requests in one batch of a client's stream.
+/// Maximum number of requests in one batch on a client stream.
 pub const STREAM_BATCH: usize = 256;
 /// The size of a batch on a client's stream, in bytes, not counting its last request or reply, which may have any size.
 pub const STREAM_BATCH_BYTES: usize = 256 * 1024;
@@ -54,7 +54,7 @@ pub const TLS_RELOAD: Duration = Duration::from_millis(500);
 pub const TLS_GRACE: Duration = Duration::from_secs(5);
 /// How long before its expiry a certificate is warned of, and how often.
 pub const TLS_WARNING: (Duration, Duration) = (Duration::from_hours(30 * 24), Duration::from_hours(24));
-/// The size of one certificate file, in bytes.
+/// Maximum size of a certificate file, in bytes.
 pub const TLS_FILE_BYTES: u64 = 4 * 1024 * 1024;
 /// How long a client waits to hear whether its certificate is taken, before it goes on without knowing.
 pub const TLS_VERDICT: Duration = Duration::from_millis(250);

@@ -1,40 +1,43 @@
 //! The bounds of applied jobs.
 
-/// A specification with its files and configuration, in bytes.
+/// Maximum size of a job specification, including its files and configuration, in bytes.
 pub const SPECIFICATION_BYTES: usize = 384 * 1024;
-/// The specifications of all runs, steps or job workers of a job together, in bytes: each has a copy.
+/// Maximum total size of the specifications of a job's runs, steps or job workers, in bytes. Each holds a
+/// copy of the job's specification.
 pub const FAMILY_BYTES: usize = 64 * 1024 * 1024;
-/// Items in one list of a job's options: selectors and their values, files, steps, jobs to wait for.
+/// Maximum length of a list in a job, such as its constraints, files, steps or dependencies.
 pub const OPTION_ITEMS: usize = 100;
-/// Kinds of resources that a task takes, or a quota bounds.
+/// Maximum number of resource types in a task's requirements or in a quota.
 pub const AMOUNTS: usize = 16;
 /// The largest amount of one resource. Sums of such amounts do not overflow.
 pub const AMOUNT: u64 = 1 << 53;
-/// Secrets of a job.
+/// Maximum number of secrets per job.
 pub const SECRETS: usize = 32;
-/// Regular expressions in one list of selectors.
+/// Maximum number of regular expressions in one list of constraints.
 pub const PATTERNS: usize = 8;
-/// A compiled regular expression, in bytes.
+/// Maximum size of a compiled regular expression, in bytes.
 pub const PATTERN_BYTES: usize = 64 * 1024;
-/// The longest time in a health check or an update policy, in milliseconds.
+/// Longest duration in a health check or update policy, in milliseconds.
 pub const OPTION_MS: u64 = 86_400_000;
-/// The longest time limit of a job or a task, in milliseconds: a year.
+/// Longest time limit for a job or task, in milliseconds.
 pub const TIME_LIMIT_MS: u64 = 366 * OPTION_MS;
-/// Named ports of a job, and its rules for published keys.
+/// Maximum number of named ports per job. The same limit applies to `publish` rules.
 pub const JOB_PORTS: usize = 16;
-/// The key or the value of such a rule, in bytes.
+/// Maximum size of the key or value of a `publish` rule, in bytes.
 pub const PUBLISHED_BYTES: usize = 1_024;
-/// The reference of a container's image, in bytes.
+/// Maximum length of a container image reference, in bytes.
 pub const IMAGE_BYTES: usize = 512;
-/// The ports that the cluster chooses from. Linux takes those of outgoing connections from 32,768 on.
+/// Range from which the cluster allocates dynamic ports.
+///
+/// Linux uses the ports from 32,768 up for outgoing connections.
 pub const CHOSEN_PORTS: core::ops::Range<u32> = 20_000..32_000;
-/// Replaced versions that a job keeps, besides those that still run.
+/// Number of old versions that a job retains, in addition to versions that are still running.
 pub const JOB_VERSIONS: usize = 10;
-/// Jobs that wait for one job.
+/// Maximum number of jobs that wait for the same job.
 pub const DEPENDENTS: usize = 10_000;
-/// Events that a job keeps.
+/// Number of events that a job retains.
 pub const JOB_EVENTS: usize = 64;
-/// Attempts that a task remembers.
+/// Number of attempts in a task's history.
 pub const TASK_ATTEMPTS: usize = 5;
 /// The text of an event, in bytes.
 pub const EVENT_BYTES: usize = 256;
@@ -55,7 +58,9 @@ pub const PLACEMENT_CHOICES: usize = 4;
 pub const PREFERENCE_SCAN: usize = 256;
 /// Executors that are looked at to say why a task waits.
 pub const EXPLAINED_EXECUTORS: usize = 10_000;
-/// System jobs that have not ended: each looks at every executor that comes or goes.
+/// Maximum number of active system jobs.
+///
+/// Each of them examines every executor that joins or leaves.
 pub const SYSTEM_JOBS: usize = 100;
 /// The time from a change to the next round of preemption, in milliseconds.
 pub const PREEMPTION_DELAY_MS: u64 = 500;
@@ -71,31 +76,33 @@ pub const CLAIMS: usize = 1_024;
 pub const CLAIMED_EXECUTORS: usize = 16;
 /// Executors that one batch job keeps away from.
 pub const SHUNNED_EXECUTORS: usize = 16;
-/// Projects.
+/// Maximum number of projects.
 pub const PROJECTS: usize = 1_000;
-/// Registered job types.
+/// Maximum number of registered job types.
 pub const JOB_TYPES: usize = 100;
 
-/// Ended runs that a schedule keeps: the maximum, and what 0 stands for.
+/// Number of completed runs that a scheduled job retains: (maximum, default).
 pub const RUN_HISTORY: (u32, u32) = (1_000, 10);
-/// The tasks of all ended runs that a schedule keeps: one entry may have to delete them all.
+/// Maximum total number of tasks in the retained runs of a scheduled job.
+///
+/// One entry may have to delete them all.
 pub const HISTORY_TASKS: u32 = 100_000;
-/// Runs of one schedule that have not ended.
+/// Maximum number of concurrent runs of a scheduled job.
 pub const OPEN_RUNS: usize = 16;
 /// Schedules that one entry moves on.
 pub const DUE_RUNS: usize = 16;
 /// A wall clock that goes back by more than this was wrong, and schedules follow it, as in Vixie cron; in milliseconds.
 pub const CLOCK_CORRECTION_MS: u64 = 3 * 3_600_000;
 
-/// Job workers of one JobMaster, ended ones included.
+/// Maximum number of job workers per JobMaster, including workers that have ended.
 pub const WORKERS: usize = 10_000;
-/// What a JobMaster or a job worker says about its work, in bytes.
+/// Maximum size of a progress report from a JobMaster or job worker, in bytes.
 pub const DETAIL_BYTES: usize = 16 * 1024;
-/// Resources of all jobs together, garbage included.
+/// Maximum number of file resources and job stores across all jobs, including any awaiting deletion.
 pub const RESOURCES: usize = 100_000;
 /// Keys of deleted jobs that one entry deletes.
 pub const SWEPT_KEYS: usize = 1_024;
-/// The longest `disconnect.replace_after`, in milliseconds.
+/// Highest value of `disconnect.replace_after`, in milliseconds.
 pub const REPLACE_AFTER_MS: u64 = 30 * 24 * 3_600_000;
 /// Reports about images in one entry.
 pub const IMAGE_REPORTS: usize = 64;

@@ -1,30 +1,35 @@
 //! The bounds of sources, migration workers and subtasks.
 
-/// Sources, and migration workers whether online or not: so many of each.
+/// Maximum number of sources. The same limit applies to migration workers, including offline workers.
 pub const SOURCES: usize = 20_000;
-/// Sources that one request names.
+/// Maximum number of sources in one request.
 pub const NAMED_SOURCES: usize = 1_000;
-/// The name of a source, as in DM.
+/// Maximum length of a source name, in bytes.
+///
+/// DM has the same limit.
 pub const SOURCE_NAME_BYTES: usize = 32;
-/// Subtasks of one source.
+/// Maximum number of subtasks per source.
 pub const SOURCE_SUBTASKS: usize = 256;
-/// Subtasks of the cluster.
+/// Maximum number of subtasks in the cluster.
 pub const SUBTASKS: usize = 100_000;
-/// What the subtasks of one source are configured with, in bytes: the answer to each heartbeat has all of it.
+/// Maximum total size of the subtask configurations of one source, in bytes.
+///
+/// Every heartbeat response contains all of them.
 pub const SOURCE_SUBTASK_BYTES: usize = 512 * 1024;
-/// What one request may add in subtasks, in bytes: each has a copy of the migration task's configuration.
+/// Maximum total size of the subtasks that one request creates, in bytes. Each subtask holds a copy of the
+/// migration task's configuration.
 pub const TASK_BYTES: usize = 16 * 1024 * 1024;
-/// Migration workers that relay one source.
+/// Maximum number of migration workers that relay the same source.
 pub const SOURCE_RELAYS: usize = 16;
-/// A password, a host, a path, a position or an error of a source or a subtask, in bytes.
+/// Maximum length of a password, host, path, position or error message in a source or subtask, in bytes.
 pub const SOURCE_TEXT_BYTES: usize = 1_024;
-/// The certificates of the authorities that vouch for a source's server, in bytes of PEM.
+/// Maximum size of a source's CA certificates in PEM format, in bytes.
 pub const SOURCE_AUTHORITY_BYTES: usize = 16 * 1024;
 /// Notes in the answer to one change.
 pub const SOURCE_NOTES: usize = 100;
-/// Sources that one rebalance moves: at most, and by default.
+/// Number of sources that one rebalance may move: (maximum, default).
 pub const REBALANCED: (u32, u32) = (1_000, 16);
-/// A migration worker's lease: at least, at most, and by default, in milliseconds.
+/// Lease TTL of a migration worker, in milliseconds: (minimum, maximum, default).
 pub const WORKER_TTL_MS: (u64, u64, u64) = (1_000, 3_600_000, 5_000);
 /// The time that a migration worker has, after its lease, to stop everything or to end its process, in milliseconds.
 pub const WORKER_STOP_MS: u64 = 1_000;
@@ -36,5 +41,5 @@ pub const WORKER_HEARTBEAT_MS: u64 = 250;
 pub const UNIT_STOP_MS: u64 = 30_000;
 /// The pause before a unit that has failed begins again: the first, and the longest, in milliseconds.
 pub const UNIT_BACKOFF_MS: (u64, u64) = (1_000, 300_000);
-/// Statements that run in the place of one transaction.
+/// Maximum number of SQL statements that replace one skipped transaction.
 pub const ORDER_STATEMENTS: usize = 256;

@@ -190,5 +190,5 @@ def suite(program: pathlib.Path, _: pathlib.Path) -> list[Row]:
         probes(cluster, member)
     return [
         Row("Python's `etcd3gw`", "2.4.2", "status, members, keys, transactions, leases, watch, lock", passed, ""),
-        Row("JSON over HTTP", "", "random ranges, changes, transactions and compactions, with the answers of etcd 3.5.1", CALLS, ""),
+        Row("JSON over HTTP", "", "random ranges, writes, transactions and compactions, compared with etcd 3.5.1", CALLS, ""),
     ]

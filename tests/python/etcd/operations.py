@@ -63,4 +63,4 @@ def suite(program: pathlib.Path, tools: pathlib.Path) -> list[Row]:
     moving(program, tools)
     from_a_file(program)
     full(program, tools)
-    return [Row("an operator", "", "import from etcd 3.4, start from its file, leave a full quota", 3, "")]
+    return [Row("an operator", "", "import from etcd 3.4, start from its data file, recover from a full quota", 3, "")]

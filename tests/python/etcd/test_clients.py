@@ -16,7 +16,7 @@ from members import READY, Row, Running, run
 from programs import DOCS, PROGRAM, TOOLS
 
 PAGE = DOCS / "reference/etcd-compatibility.md"
-HEAD = "| client | version | calls | passed | refused, and why |\n|---|---|---|---|---|\n"
+HEAD = "| Client | Version | Operations | Checks passed | Unsupported |\n|---|---|---|---|---|\n"
 
 
 def crate(program: pathlib.Path, tools: pathlib.Path) -> list[Row]:
@@ -29,7 +29,7 @@ def crate(program: pathlib.Path, tools: pathlib.Path) -> list[Row]:
             said = run(tools / "etcd-client" / tests, "--include-ignored", "--skip", "test_cluster", "--test-threads=1", seconds=300).stdout
             results += re.findall(r"^test test_(\w+) \.\.\. (\w+)", said, re.MULTILINE)
     passed = sum(result == "ok" for _, result in results)
-    return [Row("crate `etcd-client`", "0.21.1", "its own tests, but for `test_cluster`", passed, "")]
+    return [Row("crate `etcd-client`", "0.21.1", "its own test suite, except `test_cluster`", passed, "")]
 
 
 # Each client in the first column of the table, with the suite that makes its rows.

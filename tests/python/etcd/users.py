@@ -121,5 +121,5 @@ def suite(program: pathlib.Path, tools: pathlib.Path) -> list[Row]:
                 different = [pair for pair in zip(transcript(own, certs), transcript(other, certs)) if pair[0] != pair[1]]
                 assert not different, "\n".join(f"Quorate: {own}\netcd:    {other}" for own, other in different)
                 imported(program, other, certs)
-                rows.append(Row("`etcdctl` over TLS", own("version").split()[-1], "auth, role, user, and keys as a user", len(own.commands), ""))
+                rows.append(Row("`etcdctl` over TLS", own("version").split()[-1], "auth, role, user, and authenticated key access", len(own.commands), ""))
     return rows

@@ -3,6 +3,7 @@
 import json
 import os
 import pathlib
+import re
 import shlex
 import signal
 
@@ -20,17 +21,22 @@ on_both = pytest.mark.parametrize("kind", [MariaDb, MySql8])
 
 @on_both
 def test_the_tour_prints_what_its_page_shows(kind, monkeypatch):
+    page = (ROOT / "docs/guides/databases.md").read_text().partition("\n## Task configuration")[0]
+    (my_cnf,) = re.findall(r"```ini\n\[mysqld\]\n(.*?)```", page, re.DOTALL)
+    settings = ["--" + line.replace(" = ", "=") for line in my_cnf.splitlines()]
+    source_grants, target_grants = re.findall(r"```sql\n(.*?)```", page, re.DOTALL)
+
     with started() as cluster:
-        source = kind(cluster, "source", port=3306)
+        source = kind(cluster, "source", *settings, port=3306)
         target = kind(cluster, "target", "--server-id=2", port=3307)
-        source.add_admin()
-        target.add_admin()
+        source(source_grants)
+        target(target_grants)
 
         client = pathlib.Path("mysql")
         client.write_text(f'#!/bin/sh\nexec {shlex.join(map(str, source.client))} --no-defaults "$@"\n')
         client.chmod(0o755)
         monkeypatch.setenv("PATH", f"{os.getcwd()}:{os.environ['PATH']}")
-        tour((ROOT / "docs/guides/databases.md").read_text().partition("\n## The task")[0], seconds=600)
+        tour(page, seconds=600)
 
         for db in source, target:
             db("SET GLOBAL group_concat_max_len = 1 << 30")

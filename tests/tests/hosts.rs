@@ -314,7 +314,7 @@ fn the_systemd_units_are_valid() {
     need("systemd-analyze", "systemd");
     let directory = Directory::new();
     let program = binary().to_string_lossy().into_owned();
-    for unit in ["quorate-server.service", "quorate-agent.service"] {
+    for unit in ["quorate-server.service", "quorate-agent.service", "quorate-worker.service"] {
         let text = fs::read_to_string(root().join("docs/deploy").join(unit)).unwrap();
         assert!(text.contains("ExecStart=/usr/bin/quorate "));
         let file = directory.path().join(unit);

@@ -1,4 +1,4 @@
-# The masters read the number of their replicas, and nothing else.
+# The masters only need permission to read their StatefulSet's replica count.
 apiVersion: v1
 kind: ServiceAccount
 metadata:

@@ -1,4 +1,4 @@
-# Draining nodes takes one master at a time, which leaves a majority of three or more.
+# Evict one master at a time, so that a cluster of three or more masters keeps its quorum.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

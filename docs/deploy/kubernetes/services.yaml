@@ -1,11 +1,11 @@
-# Gives each master its name: quorate-0.quorate.NAMESPACE.svc.
+# Gives each master a stable DNS name, such as quorate-0.quorate.NAMESPACE.svc.
 apiVersion: v1
 kind: Service
 metadata:
   name: quorate
 spec:
   clusterIP: None
-  # Masters must find each other to become ready, and must reach a terminating one to remove it.
+  # Masters must reach each other before they are ready, and must reach a terminating master to remove it.
   publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: quorate
@@ -14,7 +14,7 @@ spec:
     - { name: peer, port: 7702, targetPort: peer }
     - { name: probes, port: 7703, targetPort: probes }
 ---
-# One address for clients, which leads to the masters that are ready.
+# A single client address that routes to the ready masters.
 apiVersion: v1
 kind: Service
 metadata:

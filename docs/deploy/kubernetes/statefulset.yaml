@@ -1,4 +1,4 @@
-# The masters. docs/operations/kubernetes.md says how to make the image and the Secret `quorate-tls`.
+# Runs the masters. To build the image and create the `quorate-tls` Secret, see docs/operations/kubernetes.md.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -7,7 +7,7 @@ spec:
   # The leader adds and removes members when this number changes.
   replicas: 3
   serviceName: quorate
-  # No master is ready alone. With the default, the second pod would wait for the first for ever.
+  # A master cannot become ready without its peers, so the default OrderedReady policy would deadlock.
   podManagementPolicy: Parallel
   selector:
     matchLabels:
@@ -18,16 +18,16 @@ spec:
         app.kubernetes.io/name: quorate
     spec:
       serviceAccountName: quorate
-      # The Services would become variables that begin with QUORATE_, as settings do.
+      # Service links would create QUORATE_* environment variables, which Quorate reads as settings.
       enableServiceLinks: false
-      # After scaling down, a master waits up to 20 s for its removal before it ends.
+      # During a scale-down, a master waits up to 20 s to be removed from the cluster before it exits.
       terminationGracePeriodSeconds: 60
       securityContext:
         runAsNonRoot: true
         runAsUser: 999
         runAsGroup: 999
         fsGroup: 999
-        # Otherwise each start would open the master's private files to the group.
+        # The default policy would make the master's private files group-accessible at every startup.
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile:
           type: RuntimeDefault
@@ -42,23 +42,23 @@ spec:
       topologySpreadConstraints:
         - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
-          # Not every cluster has zones.
+          # Not every Kubernetes cluster has zones.
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels:
               app.kubernetes.io/name: quorate
       containers:
         - name: master
-          # No image is published: name your own.
+          # There is no public image. Replace this name with the image that you built.
           image: registry.example/quorate:0.5.0
           args:
             - server
             - --kubernetes-pod=$(POD)
-            # With the namespace, because clients in other namespaces are told these addresses too.
+            # Include the namespace, because clients in other namespaces also use these addresses.
             - --kubernetes-addresses=quorate-{}.quorate.$(NAMESPACE).svc:7702/quorate-{}.quorate.$(NAMESPACE).svc:7701
-            # The number of replicas at the first start. It stays when the set is scaled.
+            # The replica count at bootstrap. Do not change it when you scale the StatefulSet.
             - --kubernetes-founders=3
-            # Not the mount point itself: a removed master that returns renames its old directory.
+            # Use a subdirectory of the volume, so that a rejoining master can rename its old data directory.
             - --data-dir=/var/lib/quorate/data
             - --listen-client=0.0.0.0:7701
             - --listen-peer=0.0.0.0:7702
@@ -79,25 +79,28 @@ spec:
             - { name: client, containerPort: 7701 }
             - { name: peer, containerPort: 7702 }
             - { name: probes, containerPort: 7703 }
-          # Ten minutes to be added by the leader, and to read a large state. Whether it can serve is left to the next probe.
+          # Allow ten minutes to join the cluster and load a large state. This probe checks only that the
+          # process responds.
           startupProbe:
             httpGet: { path: /version, port: probes }
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 300
-          # It needs no majority: a restart would not bring one back.
+          # Liveness does not depend on quorum, because a restart would not restore the quorum.
           livenessProbe:
             httpGet: { path: /livez, port: probes }
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 3
-          # The master votes and is up to date, so an update or an eviction may take the next one.
+          # A ready master is an up-to-date voter, so a rolling update or eviction can proceed to the next
+          # pod.
           readinessProbe:
             httpGet: { path: /readyz, port: probes }
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 3
-          # No limits: a throttled leader misses heartbeats, and all masters would reach a limit of memory together.
+          # Set no limits: a CPU-throttled leader misses heartbeats, and all masters would reach a memory
+          # limit at the same time.
           resources:
             requests: { cpu: 500m, memory: 1Gi }
           securityContext:
@@ -107,7 +110,7 @@ spec:
               drop: [ALL]
           volumeMounts:
             - { name: data, mountPath: /var/lib/quorate }
-            # Without subPath, so that renewed certificates reach a running pod.
+            # Avoid subPath, which would hide renewed certificates from a running pod.
             - { name: tls, mountPath: /etc/quorate/tls, readOnly: true }
       volumes:
         - name: tls

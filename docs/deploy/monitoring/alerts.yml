@@ -1,4 +1,5 @@
-# Alert rules for Prometheus. Each cluster is one job, whose name begins with "quorate". See docs/operations/monitoring.md.
+# Prometheus alert rules. Use one scrape job per cluster, with a name that starts with "quorate".
+# See docs/operations/monitoring.md.
 groups:
   - name: quorate-availability
     rules:
@@ -7,19 +8,20 @@ groups:
         for: 5m
         labels: { severity: critical }
         annotations:
-          summary: "Prometheus knows no master."
+          summary: "Prometheus has no Quorate targets."
           description: >-
-            Check the targets of Prometheus, and that the name of their job begins with "quorate". No other alert works until then.
+            Check the scrape configuration. The job name must start with "quorate". No other Quorate alert can fire
+            until this is fixed.
 
       - alert: QuorateMasterDown
         expr: up{job=~"quorate.*"} == 0
         for: 3m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} does not answer."
+          summary: "Master {{ $labels.instance }} is not responding."
           description: >-
-            Read the end of its log, and start it. Restart no other master meanwhile. If its data is gone, see "A lost disk" in
-            docs/operations/recovery.md.
+            Check the master's log, and start the master again. Do not restart other masters in the meantime. If its
+            data is lost, replace it. See "A lost disk" in docs/operations/recovery.md.
 
       - alert: QuorateNoMajority
         expr: >-
@@ -28,19 +30,20 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "No majority of the voters of {{ $labels.job }} answers."
+          summary: "Cluster {{ $labels.job }} has lost its quorum."
           description: >-
-            Writes fail, and executors end their tasks. Start the missing masters. Only if they are gone for good, see "A majority
-            is lost" in docs/operations/recovery.md.
+            Writes are failing, and executors are stopping their tasks. Start the missing masters. Use disaster recovery
+            only if they are permanently lost. See "A majority is lost" in docs/operations/recovery.md.
 
       - alert: QuorateNoLeader
         expr: etcd_server_has_leader{job=~"quorate.*"} == 0
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} knows no leader."
+          summary: "Master {{ $labels.instance }} has no leader."
           description: >-
-            Run `quorate status`. If a majority runs, check the network between the peer ports, and the certificates of the masters.
+            Run `quorate status`. If a quorum of masters is running, check their certificates and the network between
+            their peer ports.
 
       - alert: QuoratePeerUnreachable
         expr: >-
@@ -49,38 +52,39 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "The leader of {{ $labels.job }} does not reach member 0x{{ $labels.Remote }}."
+          summary: "The leader of {{ $labels.job }} cannot reach member 0x{{ $labels.Remote }}."
           description: >-
-            If that master runs, check its peer port and its certificate. If it is gone for good, use `quorate member remove`.
+            If the member is running, check its peer port and certificate. If it is permanently lost, remove it with
+            `quorate member remove`.
 
       - alert: QuorateLeaderChangesOften
         expr: max by (job) (increase(etcd_server_leader_changes_seen_total{job=~"quorate.*"}[15m])) > 4
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.job }} had more than four leaders in 15 minutes."
+          summary: "Cluster {{ $labels.job }} had more than four leader changes in 15 minutes."
           description: >-
-            Unless masters are being restarted, look at the times of syncs and round trips on the dashboard. See "A slow disk" in
-            docs/operations/recovery.md.
+            This is expected while you restart masters. Otherwise, check fsync latency and peer round-trip times in
+            Grafana. See "A slow disk" in docs/operations/recovery.md.
 
       - alert: QuorateFollowerBehind
         expr: quorate_follower_lag_entries{job=~"quorate.*"} > 10000
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "Member {{ $labels.node }} of {{ $labels.job }} lacks {{ $value }} entries."
+          summary: "Member {{ $labels.node }} of {{ $labels.job }} is {{ $value }} log entries behind."
           description: >-
-            Check its disk and its network. See "A follower far behind" in docs/operations/recovery.md.
+            Check the follower's disk and network. See "A follower far behind" in docs/operations/recovery.md.
 
       - alert: QuorateRequestsFail
         expr: rate(etcd_server_proposals_failed_total{job=~"quorate.*"}[5m]) / rate(quorate_requests_total{job=~"quorate.*"}[5m]) > 0.05
         for: 10m
         labels: { severity: critical }
         annotations:
-          summary: "Over 5 % of the requests at {{ $labels.instance }} reach no leader or no majority."
+          summary: "More than 5% of requests to {{ $labels.instance }} cannot reach a leader or quorum."
           description: >-
-            Run `quorate status`. If only this master is affected, check its connection to the leader, and take it out of the load
-            balancer.
+            Run `quorate status`. If only this master is affected, remove it from the load balancer and check its
+            connection to the leader.
 
   - name: quorate-storage
     rules:
@@ -88,29 +92,30 @@ groups:
         expr: max by (job) (quorate_alarms{job=~"quorate.*", kind="differs"}) > 0
         labels: { severity: critical }
         annotations:
-          summary: "The state of a master of {{ $labels.job }} differs from that of the majority."
+          summary: "A master in {{ $labels.job }} has diverged from the majority's state."
           description: >-
-            `quorate alarm list` names it. Keep a copy of its directory, then replace it. See "Masters whose states differ" in
-            docs/operations/recovery.md.
+            Run `quorate alarm list` to identify the master. Keep a copy of its data directory, and then replace the
+            master. See "Masters whose states differ" in docs/operations/recovery.md.
 
       - alert: QuorateNotServing
         expr: quorate_serving{job=~"quorate.*"} == 0
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} runs, and serves nothing."
+          summary: "Master {{ $labels.instance }} is running but not serving requests."
           description: >-
-            Its log says why. If it was removed, stop it. Otherwise see "Masters whose states differ" in docs/operations/recovery.md.
+            Check the master's log for the reason. If the master was removed from the cluster, stop it. Otherwise, its
+            state may have diverged. See "Masters whose states differ" in docs/operations/recovery.md.
 
       - alert: QuorateOutOfSpace
         expr: max by (job) (quorate_alarms{job=~"quorate.*", kind="space"}) > 0
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "A master of {{ $labels.job }} is out of disk space."
+          summary: "A master in {{ $labels.job }} is out of disk space."
           description: >-
-            `quorate alarm list` names it. Free or enlarge its disk: writes are refused when no majority has space. See "Disk space"
-            in docs/operations/recovery.md.
+            Run `quorate alarm list` to identify the master, and free up space or enlarge its disk. The cluster rejects
+            writes unless a quorum of masters has enough space. See "Disk space" in docs/operations/recovery.md.
 
       - alert: QuorateDiskNearlyFull
         expr: >-
@@ -119,45 +124,48 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} has less than 2 GiB free, or uses over 80 % of its disk quota."
+          summary: "Master {{ $labels.instance }} has less than 2 GiB free, or has used more than 80% of its disk quota."
           description: >-
-            Enlarge the disk or the quota, or delete keys and ended jobs. See "Disk space" in docs/operations/recovery.md.
+            Enlarge the disk, raise the quota, or delete unneeded keys and jobs. See "Disk space" in
+            docs/operations/recovery.md.
 
       - alert: QuorateKeyQuotaReached
         expr: max by (job) (quorate_alarms{job=~"quorate.*", kind="quota"}) > 0
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.job }} refuses puts, because its keys have reached their quota."
+          summary: "Cluster {{ $labels.job }} has reached its key-value quota and is rejecting puts."
           description: >-
-            Delete keys and compact, or raise the quota with `quorate kv limits`. Then run `quorate alarm disarm`.
+            Delete keys and compact the history, or raise the quota with `quorate kv limits`. Then run `quorate alarm
+            disarm`.
 
       - alert: QuorateKeyQuotaNear
         expr: max by (job) (etcd_mvcc_db_total_size_in_use_in_bytes{job=~"quorate.*"} / etcd_server_quota_backend_bytes{job=~"quorate.*"}) > 0.8
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "The keys of {{ $labels.job }} take over 80 % of their quota."
+          summary: "Cluster {{ $labels.job }} has used more than 80% of its key-value quota."
           description: >-
-            Delete keys. Or keep less history, or raise the quota, with `quorate kv limits`.
+            Delete unneeded keys, or use `quorate kv limits` to retain less history or raise the quota.
 
       - alert: QuorateSlowDisk
         expr: histogram_quantile(0.99, rate(etcd_disk_wal_fsync_duration_seconds_bucket{job=~"quorate.*"}[5m])) > 0.25
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "One sync in 100 at {{ $labels.instance }} takes over 250 ms."
+          summary: "The 99th percentile fsync latency on {{ $labels.instance }} exceeds 250 ms."
           description: >-
-            Find what else uses the disk. Keep the master from leading with `quorate member set-priority`. See "A slow disk" in
-            docs/operations/recovery.md.
+            Check whether other processes are using the disk. To keep this master from becoming the leader, use `quorate
+            member set-priority`. See "A slow disk" in docs/operations/recovery.md.
 
       - alert: QuorateFileDamaged
         expr: quorate_damaged_files_total{job=~"quorate.*"} > 0
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} has found damage in its files."
+          summary: "Master {{ $labels.instance }} has detected file corruption."
           description: >-
-            Its log names them, and it repairs them from memory. Check the disk. The alert ends when the master restarts. See
-            "Damage found while it runs" in docs/operations/recovery.md.
+            The master logs the affected files, and tries to repair them from memory or from its peers. Check the health
+            of the disk. This alert clears when the master restarts. See "Damage found while it runs" in
+            docs/operations/recovery.md.
 
   - name: quorate-jobs
     rules:
@@ -166,19 +174,20 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.job }} has lost more than three executors in 15 minutes."
+          summary: "Cluster {{ $labels.job }} has lost more than three executors in 15 minutes."
           description: >-
-            Their tasks run again elsewhere. The leader's log names the executors: check their machines, and their way to the
-            masters.
+            The affected tasks are rescheduled automatically. Find the executors in the leader's log, and check their
+            machines and their connectivity to the masters.
 
       - alert: QuorateExecutorsSetAside
         expr: max by (job) (max_over_time(quorate_executors_set_aside{job=~"quorate.*"}[5m])) > 0
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: "Executors of {{ $labels.job }} cannot start tasks."
+          summary: "Some executors in {{ $labels.job }} cannot start tasks."
           description: >-
-            Find them with `quorate executor list`. `quorate executor show` says what failed; check disk and memory there.
+            Find the executors with `quorate executor list`, and view their errors with `quorate executor show`. Check
+            their free disk space and memory.
 
       - alert: QuorateTasksWait
         expr: >-
@@ -187,11 +196,12 @@ groups:
         for: 30m
         labels: { severity: warning }
         annotations:
-          summary: "Tasks of {{ $labels.job }} wait, and none was placed for half an hour."
+          summary: "Cluster {{ $labels.job }} has pending tasks, and has not placed a task for 30 minutes."
           description: >-
-            Compare what `quorate job show` needs with the free slots in `quorate executor list`. Add or undrain executors.
+            Compare the job's requirements in `quorate job show` with the free capacity in `quorate executor list`. Add
+            or undrain executors.
 
-      # These two take averages, because a task in a crash loop is online for a moment now and then.
+      # The next two alerts use averages, because a crash-looping task is briefly healthy after each restart.
       - alert: QuorateServiceDown
         expr: >-
           avg by (job, service) (avg_over_time(quorate_service_tasks_healthy{job=~"quorate.*"}[1m])) < 0.5
@@ -199,9 +209,10 @@ groups:
         for: 2m
         labels: { severity: critical }
         annotations:
-          summary: "Service {{ $labels.service }} of {{ $labels.job }} is down."
+          summary: "Service {{ $labels.service }} in {{ $labels.job }} is down."
           description: >-
-            `quorate job show` says why its tasks wait or fail. After a change, `quorate job rollback` goes back.
+            Run `quorate job show` to see why the tasks are pending or failing. If an update caused the outage, revert
+            it with `quorate job rollback`.
 
       - alert: QuorateServiceDegraded
         expr: >-
@@ -210,19 +221,20 @@ groups:
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: "Service {{ $labels.service }} of {{ $labels.job }} lacks tasks."
+          summary: "Service {{ $labels.service }} in {{ $labels.job }} has too few healthy tasks."
           description: >-
-            `quorate job show` says why they wait or fail. Add or undrain executors if they find no room.
+            Run `quorate job show` to see why the tasks are pending or failing. If the cluster lacks capacity, add or
+            undrain executors.
 
       - alert: QuorateScheduleFailing
         expr: max by (job) (quorate_schedules_failing{job=~"quorate.*"}) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "A run of a scheduled job of {{ $labels.job }} has failed or was left out."
+          summary: "A scheduled job in {{ $labels.job }} has a failed or skipped run."
           description: >-
-            `quorate job list` shows the job as failing, and says why. If a run hangs, cancel it and give the job a time_limit.
-            The alert ends when a run has finished.
+            Run `quorate job list` to find the job and the reason. If a run is stuck, cancel it and set a time_limit on
+            the job. This alert clears after a successful run.
 
   - name: quorate-collections
     rules:
@@ -231,31 +243,31 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "The tick of the {{ $labels.of }} of {{ $labels.job }} is {{ $value }} s behind."
+          summary: "The time tick for {{ $labels.of }} in {{ $labels.job }} is {{ $value }} s behind."
           description: >-
-            Reads wait, and no segment is flushed. `quorate tick show` names the participant or the channel that the tick waits
-            for. Restart that participant, or use `quorate participant remove`; the tick goes on when its lease has ended. If a
-            channel has no owner, start a writer.
+            Reads are blocked, and segments are not being flushed. Run `quorate tick show` to find the participant or
+            channel that is blocking the tick. Restart the participant, or remove it with `quorate participant remove`.
+            The tick advances when the participant's lease expires. If a channel has no owner, start a writer.
 
       - alert: QuorateSegmentsUnserved
         expr: max by (job) (quorate_segments_unserved{job=~"quorate.*"}) > 0
         for: 5m
         labels: { severity: critical }
         annotations:
-          summary: "Reads of {{ $labels.job }} wait for {{ $value }} segments that no query node holds."
+          summary: "Reads in {{ $labels.job }} are blocked by {{ $value }} segments that are not on any query node."
           description: >-
-            Run `quorate query-node list`. Add a node if none has room. If one keeps loading, its log may name a file that is
-            missing or damaged.
+            Run `quorate query-node list`. If all query nodes are full, add a node. If a node is stuck loading, check
+            its log for a missing or corrupt file.
 
       - alert: QuorateSegmentsLackCopies
         expr: max by (job) (quorate_segments_lacking{job=~"quorate.*"}) > 0
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value }} segments of {{ $labels.job }} have fewer copies on query nodes than they should."
+          summary: "Cluster {{ $labels.job }} has {{ $value }} under-replicated segments."
           description: >-
-            Look for full, drained and missing nodes in `quorate query-node list`. Add
-            query nodes, ask for fewer replicas with `quorate collection load`, or use `quorate collection release`.
+            Check `quorate query-node list` for full, drained or missing nodes. Add query nodes, reduce the replica
+            count with `quorate collection load`, or unload a collection with `quorate collection release`.
 
   - name: quorate-migration
     rules:
@@ -264,20 +276,20 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "An error has paused a migration of {{ $labels.job }}."
+          summary: "An error has paused a migration in {{ $labels.job }}."
           description: >-
-            `quorate task status` and `quorate relay status` show it. Mend it before the source deletes its binary log. See
-            "When a task pauses" in docs/guides/databases.md.
+            View the error with `quorate task status` or `quorate relay status`. Fix it before the source purges its
+            binlog. See "When a task pauses" in docs/guides/databases.md.
 
       - alert: QuorateMigrationBehind
         expr: max by (job) (quorate_migration_lag_seconds{job=~"quorate.*"}) > 600
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: "A migration of {{ $labels.job }} is over ten minutes behind its source."
+          summary: "A migration in {{ $labels.job }} is more than ten minutes behind its source."
           description: >-
-            Find it with `quorate task status`. Look for a long statement or a held lock in its target, and for large tables
-            without a key.
+            Find the migration with `quorate task status`. Check the target database for long-running statements,
+            blocking locks, and large tables without a key.
 
   - name: quorate-access
     rules:
@@ -286,46 +298,48 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "The {{ $labels.port }} certificate of {{ $labels.instance }}, or its authority, expires within 14 days."
+          summary: "The {{ $labels.port }} certificate of {{ $labels.instance }}, or its CA, expires within 14 days."
           description: >-
-            Renew it, for example with `quorate certs issue`, and replace the files; no restart is needed. Check those of executors
-            and users too.
+            Renew the certificate, for example with `quorate certs issue`, and replace the files. No restart is needed.
+            Also check your executor and user certificates.
 
       - alert: QuorateCertificateNotLoaded
         expr: quorate_certificate_reload_failed{job=~"quorate.*"} == 1
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} cannot use its changed certificate files."
+          summary: "Master {{ $labels.instance }} failed to reload its certificate."
           description: >-
-            Its log says why. It goes on with the old certificate: repair the files before you restart it.
+            The master is still using its old certificate. Check its log for the reason, and fix the files before you
+            restart the master.
 
       - alert: QuorateHandshakesFail
         expr: rate(quorate_tls_handshake_failures_total{job=~"quorate.*"}[5m]) > 0.1
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: "TLS handshakes keep failing at the {{ $labels.port }} port of {{ $labels.instance }}."
+          summary: "TLS handshakes keep failing on the {{ $labels.port }} port of {{ $labels.instance }}."
           description: >-
-            Look for a client, an executor or a master whose certificate has expired, or is of another authority.
+            Look for a client, executor or master whose certificate has expired or was issued by a different CA.
 
       - alert: QuorateWrongPasswords
         expr: sum by (job) (rate(quorate_wrong_passwords_total{job=~"quorate.*"}[5m])) > 0.1
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "Logins at {{ $labels.job }} keep failing."
+          summary: "Password authentication keeps failing in {{ $labels.job }}."
           description: >-
-            Find the address in the masters' logs. Give that client its new password, or block it in the firewall.
+            Find the client's address in the masters' logs. Correct the client's password, or block the address in your
+            firewall.
 
       - alert: QuorateClientsRefused
         expr: rate(quorate_limit_refusals_total{job=~"quorate.*"}[5m]) > 0
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} keeps refusing clients that are over a limit."
+          summary: "Master {{ $labels.instance }} keeps rejecting clients that exceed a limit."
           description: >-
-            Slow the client down, or give it more with `quorate limit set`.
+            Reduce the client's load, or raise its limit with `quorate limit set`.
 
       - alert: QuorateFilesRunOut
         expr: >-
@@ -334,6 +348,7 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} uses over 80 % of its open files, or of its connections for clients."
+          summary: "Master {{ $labels.instance }} has used more than 80% of its file descriptors or client connections."
           description: >-
-            Look for a client that leaks connections, or raise the limit. See "Open files" in docs/operations/maintenance.md.
+            Look for a client that leaks connections, or raise the file descriptor limit. See "Open files" in
+            docs/operations/maintenance.md.

@@ -1,4 +1,4 @@
-# Scrapes the client ports, as a user without any role. See docs/operations/monitoring.md.
+# Scrapes the masters' client ports as a user with no roles. See docs/operations/monitoring.md.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s
@@ -7,7 +7,7 @@ rule_files: [alerts.yml]
 
 scrape_configs:
   - job_name: quorate
-    # For the ports of --listen-probes, leave out scheme and tls_config.
+    # To scrape the --listen-probes ports instead, remove scheme and tls_config.
     scheme: https
     tls_config:
       ca_file: certs/ca.pem

@@ -75,7 +75,7 @@ def suite(program: pathlib.Path, tools: pathlib.Path) -> Iterator[str]:
     for rule in RULES:
         advice = rule["annotations"]["description"]
         assert f"`{rule['alert'].removeprefix('Quorate')}`" in (DOCS / "operations/monitoring.md").read_text(), rule["alert"]
-        for heading, page in re.findall(r'"([^"]+)" in docs/(\w+\.md)', advice):
+        for heading, page in re.findall(r'"([^"]+)" in docs/([\w/-]+\.md)', advice):
             assert f"# {heading}\n" in (DOCS / page).read_text(), advice
         for command in re.findall(r"`quorate ([^`]+)`", advice):
             run(program, *command.split(), "--help")

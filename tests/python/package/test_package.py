@@ -5,6 +5,7 @@ logins as docs/getting-started/install.md sets them up.
 import os
 import pathlib
 import re
+import string
 import subprocess
 import tempfile
 
@@ -13,6 +14,7 @@ from members import wait_until
 from programs import DOCS, TARGET
 
 SOON = 40
+HOST = "Host-1.example.org"
 FILES = TARGET / "package/files"
 DROP_IN = "etc/systemd/system/quorate-agent.service.d/task-users.conf"
 
@@ -53,17 +55,24 @@ def lines_of(root, name):
 def unit(root, name):
     """Starts what a unit does, as its user, with all paths below the folder."""
     service = lines_of(root, name)
-    words = [f"{root}{word}" if word.startswith("/") else word for word in service["ExecStart"].split()]
-    owner, state = account(root, service["User"]), root / "var/lib" / service["StateDirectory"]
-    state.mkdir(int(service["StateDirectoryMode"], 8), exist_ok=True)
-    os.chown(state, owner["user"], owner["group"])
+    variables = service.get("Environment", "").replace("%H", HOST).split()
+    if file := service.get("EnvironmentFile"):
+        text = (root / file.lstrip("/")).read_text().replace("=/", f"={root}/")
+        variables += re.findall(r"^\w+=.*", text, re.MULTILINE)
+    command = string.Template(service["ExecStart"]).substitute(dict(it.split("=", 1) for it in variables))
+    words = [f"{root}{word}" if word.startswith("/") else word for word in command.split()]
+
+    owner = account(root, service["User"])
+    for folder in service["StateDirectory"].split():
+        state = root / "var/lib" / folder
+        state.mkdir(int(service["StateDirectoryMode"], 8), exist_ok=True)
+        os.chown(state, owner["user"], owner["group"])
     log = (root / f"{name}.log").open("w")
 
     kept = "".join(f",+{it.removeprefix('CAP_').lower()}" for it in service.get("AmbientCapabilities", "").split())
     sets = [f"--{kind}=-all{kept}" for kind in ("inh-caps", "ambient-caps", "bounding-set")]
     user = ["setpriv", f"--reuid={owner['user']}", f"--regid={owner['group']}", "--clear-groups", "--no-new-privs"]
-    variables = ["env", *service.get("Environment", "").split()]
-    return subprocess.Popen([*variables, *user, *sets, *words], stdout=log, stderr=log, cwd=root)
+    return subprocess.Popen(["env", *variables, *user, *sets, *words], stdout=log, stderr=log, cwd=root)
 
 
 def manual(pattern):
@@ -76,11 +85,13 @@ def manual(pattern):
 def turn_tls_on(root, certs):
     """Returns the flags of the user root."""
     run(root / "usr/bin/quorate", "certs", "create", certs)
+    for line in manual("quorate certs issue "):
+        run(root / "usr/bin/quorate", *line.split()[1:], cwd=certs.parent)
     for line in manual("install .*/etc/quorate/tls"):
         line = re.sub(r"(?<=--group )\S+", lambda name: str(account(root, name[0])["group"]), line)
         run(*line.replace("/etc/", f"{root}/etc/").split(), cwd=certs)
-    for file in (root / "etc/quorate").glob("*.toml"):
-        file.write_text(re.sub(r"^# (?=\[tls\]|(ca|cert|key) = )", "", file.read_text(), flags=re.MULTILINE))
+    for file in (root / "etc/quorate").glob("*.*"):
+        file.write_text(re.sub(r"^# (?=\[tls\]|(ca|cert|key) = |QUORATE_)", "", file.read_text(), flags=re.MULTILINE))
     # Without the drop-in, tasks run as the executor's user.
     run("test", "!", "-r", root / "etc/quorate/tls/master-key.pem", **account(root, "quorate-agent"))
     return [f"--cacert={certs}/ca.pem", f"--cert={certs}/root.pem", f"--key={certs}/root-key.pem"]
@@ -111,6 +122,8 @@ def runs_a_job(root, job, flags=(), first=()):
     try:
         for line in first:
             run(*quorate, *line.split()[1:], input="the password of root\n")
+        processes.append(unit(root, "quorate-worker"))
+        wait_until("the worker registers", lambda: re.search(rf"{HOST} +free", run(*quorate, "worker", "list")))
         processes.append(unit(root, "quorate-agent"))
         outlives_an_upgrade(root, quorate, processes[-1], f"long-{job}")
         run(*quorate, "job", "submit", "--id", job, "--watch", "--", "echo", "hello")
@@ -138,7 +151,7 @@ def test_the_package_runs_as_its_units_say():
             assert line in about, about
         install(file, root)
         users = {line.split(":")[0] for line in (root / "etc/passwd").read_text().splitlines()}
-        assert {"quorate", "quorate-agent"} <= users, users
+        assert {"quorate", "quorate-agent", "quorate-worker"} <= users, users
 
         # An upgrade keeps what somebody wrote into the settings.
         settings = root / "etc/quorate/server.toml"
@@ -167,6 +180,8 @@ def test_the_package_runs_as_its_units_say():
 def test_the_package_has_manual_pages_and_completions(tmp_path):
     run("dpkg-deb", "--extract", package(), tmp_path)
     share = tmp_path / "usr/share"
+    for name in ("install", "security", "operations", "backups", "recovery", "guarantees", "settings"):
+        assert (share / f"doc/quorate/{name}.md").exists(), name
 
     page = run("man", "--manpath", share / "man", "quorate-job-submit")
     assert "--tasks" in page and "quorate job submit" in page, page

@@ -1,4 +1,4 @@
-"""The cluster of docs/getting-started/install.md: its files, addresses, certificates and logins, with a folder for each machine."""
+"""The cluster of install.md: its files, addresses, certificates and users, with a folder for each machine."""
 
 from __future__ import annotations
 
@@ -19,7 +19,8 @@ from members import SOON, Running, run, wait_until
 from programs import DOCS, PROGRAM
 
 INSTALL = (DOCS / "getting-started/install.md").read_text()
-PAGES = " ".join(" ".join((DOCS / f"{page}.md").read_text().split()) for page in ("operations", "recovery", "security"))
+RUNBOOKS = ("operations/maintenance", "operations/backups", "operations/recovery", "operations/security")
+PAGES = " ".join(" ".join((DOCS / f"{page}.md").read_text().split()) for page in RUNBOOKS)
 SERVER, AGENT = re.findall(r"```toml\n(.*?)```", INSTALL, re.DOTALL)
 # The machines of the page, and three more. The tests have a network of their own, in which these are on loopback.
 ADDRESSES = [f"10.0.0.{node}" for node in range(1, 7)]
@@ -95,8 +96,7 @@ class Installed(Cluster):
         for address in ADDRESSES:
             run("ip", "address", "replace", f"{address}/32", "dev", "lo")
 
-        exported = dict(re.findall(r"(QUORATE_\w+)=(\S+)", INSTALL))
-        self.environment = [f"{name}={value}" for name, value in exported.items()]
+        self.environment = " ".join(re.findall(r"^export (.*)", INSTALL, re.MULTILINE)).split()
         self.enter_context(mock.patch.dict(os.environ, QUORATE_TIMEOUT=f"{SOON}s"))
         self(*commands("certs create"))
         self.machines = {node: self.machine(node) for node in (1, 2, 3)}

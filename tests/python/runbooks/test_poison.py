@@ -1,4 +1,4 @@
-"""The runbook "A poison entry" of docs/operations/recovery.md. The build with the next format panics at a put of one key."""
+"""The runbook "A poison entry" of recovery.md. The build with the next format panics at a put of one key."""
 
 import json
 import re

@@ -104,8 +104,9 @@ groups:
         annotations:
           summary: "Master {{ $labels.instance }} is running but not serving requests."
           description: >-
-            Check the master's log for the reason. If the master was removed from the cluster, stop it. Otherwise, its
-            state may have diverged. See "Masters whose states differ" in docs/operations/recovery.md.
+            Check the master's log for the reason. If the master was removed from the cluster, stop it. If it is fenced,
+            see "Two histories" in docs/operations/recovery.md. Otherwise, its state may have diverged.
+            See "Masters whose states differ" in docs/operations/recovery.md.
 
       - alert: QuorateOutOfSpace
         expr: max by (job) (quorate_alarms{job=~"quorate.*", kind="space"}) > 0

@@ -31,50 +31,50 @@ use std::{
 };
 
 const EXAMPLES: &str = "\
-Only when a majority of the masters is lost for good, or an entry crashes all of them. As long as one of them can come back, mend that one instead: what only \
-the lost masters held is lost for ever with this.
+Use this command only if a majority of the masters is permanently lost, or if a log entry crashes every master. If you can \
+restore quorum by repairing a master, do that instead: recovery permanently loses the writes that reached only the lost masters.
 
 Examples:
-  See what a master holds, and compare it with other survivors: take the highest term, and of those the highest index:
+  Inspect each surviving master, and choose the one whose last entry has the highest term, then the highest index:
     quorate recover --data-dir ./master-1 --node 1 --dry-run
-  Make it a cluster of one, whose members can be added anew:
+  Convert the chosen master to a single-member cluster:
     quorate recover --data-dir ./master-1 --node 1 --force-new-cluster
-  Then start it as before, and let it grow:
+  Start the master with its existing settings, and then add new masters:
     quorate member add 2 --peer 127.0.0.1:7712 --client 127.0.0.1:7711
     quorate server --node 2 --join 127.0.0.1:7701 --data-dir ./new-2
     quorate member promote 2
-  If every master crashes at entry 1204, list what a recovery without that entry and the later ones would drop:
+  If every master crashes at entry 1204, preview a recovery that drops that entry and all later entries:
     quorate recover --data-dir ./master-1 --node 1 --before 1204 --dry-run";
 
-/// Makes a master whose cluster has lost its majority for good a cluster of one.
+/// Recovers from permanent quorum loss with one surviving master.
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct RecoverArgs {
-    /// Read node and data directory from this TOML file, as `quorate server` does [env: QUORATE_CONFIG]
+    /// Read the node ID and data directory from this `quorate server` configuration file [env: QUORATE_CONFIG]
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Data directory of a master that does not run
+    /// Data directory of the surviving master, which must be stopped
     #[arg(long, value_name = "DIRECTORY")]
     data_dir: Option<PathBuf>,
-    /// Id of the master whose directory it is
+    /// Node ID of the surviving master
     #[arg(long, visible_alias = "id", value_name = "ID", value_parser = clap::value_parser!(u64).range(1..))]
     node: Option<u64>,
-    /// Go on without the others, for good
+    /// Create a new cluster with this master as its only member. This cannot be undone
     #[arg(long)]
     force_new_cluster: bool,
-    /// Only say what is there, and what would be lost
+    /// Show what the directory contains and what would be lost, without changing anything
     #[arg(long, visible_alias = "show")]
     dry_run: bool,
-    /// Do not ask
+    /// Skip the confirmation prompt
     #[arg(long)]
     yes: bool,
-    /// Take it although it does not vote, was removed, or was given up: when no other directory is left
+    /// As a last resort, recover from a master that is not a voter, or that was removed or replaced
     #[arg(long)]
     not_a_voter: bool,
-    /// Go on without the keys whose values are damaged, which --dry-run lists
+    /// Discard the keys whose values are corrupt, and the history of all keys. Use --dry-run to list the lost keys first
     #[arg(long)]
     accept_loss: bool,
-    /// Drop the log entry with this index and all later ones; the old files are kept in a subdirectory
+    /// Drop the log entry at this index and all later entries. The old files are kept in a subdirectory
     #[arg(long, value_name = "INDEX", value_parser = clap::value_parser!(u64).range(1..))]
     before: Option<u64>,
 }

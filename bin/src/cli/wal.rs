@@ -18,74 +18,75 @@ use serde_json::{Value, json};
 use std::{path::PathBuf, sync::Arc};
 
 const EXAMPLES: &str = "\
-The master must not run: its directory is locked as long as it does.
+Stop the master first. A running master locks its data directory.
 
 Examples:
-  Is everything in this directory as it was written?
+  Check a data directory for corruption:
     quorate wal verify --data-dir ./master-1
-  Print the entries 100 to 120 of its log:
+  Print log entries 100 to 120:
     quorate wal dump --data-dir ./master-1 --from 100 --to 120
-  See what a crash left behind the log, and cut it off:
+  Show the torn write that a crash left at the end of the log, and then truncate it:
     quorate wal repair --data-dir ./master-1 --dry-run
     quorate wal repair --data-dir ./master-1
-  The newest file of the log is gone, and this master is the whole cluster: go on without what was in it
+  Let a single-member cluster continue after losing its newest log segment:
     quorate wal repair --data-dir ./master-1 --accept-loss
-  After a power loss, this master waits for a voter that is permanently lost: let it vote again
+  After a power loss, let a master vote without waiting for a voter that is permanently lost:
     quorate wal repair --data-dir ./master-1 --assume-torn
 
 Exit codes of verify and repair:
-  0  whole, or with a torn tail: a start passes over it
-  1  damaged, in use, or no data directory of a master";
+  0  The directory is intact, or has only a torn write that the master skips at startup
+  1  The directory is corrupt, is in use, or is not a master's data directory";
 
-/// What can be asked about a data directory.
+/// The subcommands of `quorate wal`.
 #[derive(Debug, Subcommand)]
 #[command(after_help = EXAMPLES)]
 pub(super) enum WalCommand {
-    /// Print each record of the log on a line
+    /// Print the records of the write-ahead log, one per line
     #[command(after_help = EXAMPLES)]
     Dump(DumpArgs),
-    /// Read everything, and say whether it is whole, torn at its end, or damaged
+    /// Check the log and snapshots for corruption and torn writes
     #[command(after_help = EXAMPLES)]
     Verify(Place),
-    /// Cut off what a crash left behind the log; damage is refused
+    /// Truncate a torn write at the end of the log. By default, a corrupt log is left unchanged
     #[command(after_help = EXAMPLES)]
     Repair(RepairArgs),
 }
 
-/// Which directory.
+/// The data directory to inspect.
 #[derive(Debug, Args)]
 pub(super) struct Place {
-    /// Data directory of a master that does not run
+    /// Data directory of a stopped master
     #[arg(long, value_name = "DIR")]
     data_dir: PathBuf,
 }
 
-/// What is printed.
+/// The arguments of `wal dump`.
 #[derive(Debug, Args)]
 pub(super) struct DumpArgs {
     #[command(flatten)]
     place: Place,
-    /// Only entries from this index on
+    /// Index of the first entry to print
     #[arg(long, value_name = "INDEX")]
     from: Option<u64>,
-    /// Only entries up to this index
+    /// Index of the last entry to print
     #[arg(long, value_name = "INDEX")]
     to: Option<u64>,
 }
 
-/// What is mended.
+/// The arguments of `wal repair`.
 #[derive(Debug, Args)]
 pub(super) struct RepairArgs {
     #[command(flatten)]
     place: Place,
-    /// Only say what would be cut off
+    /// Show what would be repaired, without changing anything
     #[arg(long)]
     dry_run: bool,
-    /// Continue without a corrupt end of the log; in a cluster of one, also without its newest file
+    /// Truncate a corrupt log tail, or let a single-member cluster continue without its lost newest log segment. Acknowledged
+    /// writes may be lost
     #[arg(long)]
     accept_loss: bool,
-    /// Treat an unreadable end of the log as a torn write, so that this master votes without waiting for all
-    /// other voters; if it was corruption, acknowledged writes may be lost
+    /// Treat an unreadable log tail as a torn write, so that this master can vote without waiting for all other voters. If the
+    /// tail was corrupt, acknowledged writes may be lost
     #[arg(long, conflicts_with = "accept_loss")]
     assume_torn: bool,
 }

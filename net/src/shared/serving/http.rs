@@ -11,7 +11,13 @@ use crate::shared::{
     rt::{self, Duration, HttpTimer, select},
 };
 use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::BoxStream};
-use hyper::{Request, Response, body, rt::Executor, service::Service};
+use hyper::{
+    Method, Request, Response, StatusCode,
+    body::{self, Body as _},
+    header::CONTENT_LENGTH,
+    rt::Executor,
+    service::Service,
+};
 use hyper_util::{
     rt::TokioIo,
     server::conn::auto::{Builder, Connection},
@@ -80,9 +86,27 @@ impl Service<Request<body::Incoming>> for Handler {
     type Error = Infallible;
     type Future = Answering;
 
-    fn call(&self, request: Request<body::Incoming>) -> Answering {
-        (self.0)(request)
+    /// Serves HEAD as GET without the body (RFC 9110, section 9.3.2), so that no route has to handle HEAD.
+    fn call(&self, mut request: Request<body::Incoming>) -> Answering {
+        if request.method() != Method::HEAD {
+            return (self.0)(request);
+        }
+
+        *request.method_mut() = Method::GET;
+        (self.0)(request).map(|answered| answered.map(without_body)).boxed()
     }
+}
+
+/// Drops the body unread, since a stream may never end, and states its length if that is known.
+///
+/// hyper does this only for HTTP/1. Over HTTP/2 it would send the body, which clients treat as a protocol error.
+fn without_body(response: Response<Body>) -> Response<Body> {
+    let (mut head, body) = response.into_parts();
+    if let Some(length) = body.size_hint().exact().filter(|_| head.status != StatusCode::NO_CONTENT) {
+        head.headers.insert(CONTENT_LENGTH, length.into());
+    }
+
+    Response::from_parts(head, Body::empty())
 }
 
 /// Runs the calls of one HTTP/2 connection, and counts them.

@@ -216,7 +216,7 @@ mod tests {
             ("GET", "/livez/non_learner", "none"),
             ("GET", "/v1/data", "data Get"),
             ("DELETE", "/v1/data/a/b/", "data Delete"),
-            ("HEAD", "/v1/data/a", "data WrongMethod"),
+            ("PUT", "/v1/data/a", "data WrongMethod"),
             ("GET", "/v1/database", "none"),
             ("GET", "/api/v1", "none"),
             ("GET", "/api/v1/", "engine Unknown"),

@@ -109,8 +109,9 @@ pub const TAPE_FLUSH: Duration = Duration::from_secs(5);
 /// The largest message that the client port decodes, in bytes. A request over [`REQUEST_BYTES`] is refused with the name
 /// of that limit; one over this limit is refused by the transport.
 pub const DECODE_BYTES: usize = 4 * REQUEST_BYTES;
-/// Open calls on one connection. A client silently holds further calls back, so this is high enough for [`CLIENT_MEMORY`],
-/// which refuses them, to be reached first.
+/// Maximum number of open calls on one connection. Further calls wait in the client.
+///
+/// Clients wait silently, so this is high enough for [`CLIENT_MEMORY`], which rejects calls, to be reached first.
 pub const STREAMS_PER_CONNECTION: u32 = 128 * 1024;
 /// Calls of one connection that were canceled before the server began them, at a time: a client may cancel all its calls at once.
 /// Also bounds the calls that the HTTP/2 library itself resets in the life of a connection, as it does when the body of a refused
@@ -118,7 +119,9 @@ pub const STREAMS_PER_CONNECTION: u32 = 128 * 1024;
 pub const STREAM_RESETS: usize = STREAMS_PER_CONNECTION as usize;
 /// Unread bytes of one call of a client. A window full of 7-byte keep-alives is charged as 9 MiB.
 pub const CLIENT_STREAM_WINDOW: u32 = 256 * 1024;
-/// How long a client may take to answer a ping, as in etcd. It may be paused, or have much to read before the ping.
+/// Time after which a connection is closed if the client has not responded to an HTTP/2 ping.
+///
+/// etcd waits as long. The client may be paused, or have much to read before the ping.
 pub const CLIENT_SILENCE: Duration = Duration::from_secs(20);
 /// Heartbeats of one stream that wait for their replies.
 pub const HEARTBEATS_PER_STREAM: usize = 8;
@@ -135,20 +138,22 @@ pub const SAID_AGAIN: Duration = Duration::from_mins(10);
 /// How often a health watch checks the master.
 pub const HEALTH_PERIOD: Duration = Duration::from_millis(250);
 
-/// Copies of the state that a master streams at the same time. Each keeps the data in memory that changed since it began.
+/// Maximum number of snapshots that one master streams to clients concurrently.
+///
+/// Each keeps the data in memory that changed since it began.
 pub const BACKUPS: usize = 2;
-/// Simulations that read the state of one master at the same time.
+/// Maximum number of `quorate simulate --cluster` commands that read from one master concurrently.
 pub(crate) const SIMULATION_READS: usize = 8;
 /// How long a master that is asked for a copy waits until it has applied everything that was committed.
 pub const BACKUP_WAIT: Duration = Duration::from_secs(5);
 /// How often the master checks whether it has applied enough for a copy.
 pub const BACKUP_POLL: Duration = Duration::from_millis(10);
-/// A copy is given up if its client accepts nothing for this long.
+/// Time after which a snapshot transfer fails if it makes no progress.
 pub const BACKUP_STALL: Duration = Duration::from_secs(30);
 
 /// How long connecting to an executor, and a call to it, may take.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(1);
-/// Connections to one port at a time; further ones are closed at once. Lower if the system allows few open files.
+/// Maximum number of connections to one port. The limit is lower if the process may open only few files.
 pub const CONNECTIONS: usize = 16 * 1024;
 /// The least number of connections to one port, however few open files the system allows.
 pub const CONNECTIONS_MIN: usize = 16;
@@ -166,18 +171,21 @@ pub const DRAIN_QUIET: Duration = Duration::from_millis(50);
 pub const SERVER_DRAIN: Duration = Duration::from_millis(500);
 /// The largest batch that the client port decodes, in bytes: room for a request over its limit, so that the refusal can name that limit.
 pub const STREAM_DECODE_BYTES: usize = DECODE_BYTES + STREAM_BATCH_BYTES;
-/// Requests of one client's stream that are in progress, or whose replies the client has not read. Further ones wait in the connection.
+/// Maximum number of requests on one batching stream that are in progress or have an unread response. Further
+/// requests wait.
 pub const STREAM_REQUESTS: usize = 1024;
 
 /// The pause after a connection could not be accepted.
 pub const ACCEPT_RETRY: Duration = Duration::from_millis(10);
-/// How long a connection of HTTP/1 may take for the headers of its next request.
+/// Time after which an HTTP/1 connection is closed if the headers of its next request have not arrived.
 pub const HTTP_IDLE: Duration = Duration::from_secs(120);
 /// By how much a message of etcd's API may exceed the limit of requests and still be decoded, in bytes, as in etcd.
 pub const ETCD_OVERHEAD_BYTES: usize = 512 * 1024;
 /// The largest message of etcd's API that is decoded, in bytes, unless `--max-request-bytes` says otherwise.
 pub const ETCD_MESSAGE_BYTES: usize = REQUEST_BYTES + ETCD_OVERHEAD_BYTES;
-/// For how long a call of etcd's API is retried while there is no leader, as in etcd.
+/// Time for which a master retries a call of the etcd API while there is no leader.
+///
+/// etcd waits as long.
 pub const ETCD_TIMEOUT: Duration = Duration::from_secs(7);
 /// The first and the longest pause between the tries of such a call. A new leader ends a pause.
 pub const ETCD_RETRY: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(100));
@@ -191,7 +199,7 @@ pub const ETCD_PROGRESS: (Duration, Duration) = (Duration::from_millis(100), Dur
 pub const WATCH_WORK: Duration = Duration::from_millis(4);
 /// Large answers that are counted, sorted or completed at the same time, each on a thread.
 pub const LARGE_ANSWERS: usize = 8;
-/// A large range is given up if its client accepts nothing for this long.
+/// Time after which the read of a large key range fails if the client has stopped reading the response.
 pub const RANGE_STALL: Duration = Duration::from_secs(30);
 /// Keep-alives of one stream that may wait for their answers, whatever other streams do.
 pub const KEEP_ALIVES_PER_STREAM: usize = 256;
@@ -203,20 +211,22 @@ pub(crate) const MOST_KEEP_ALIVES_PER_STREAM: usize = 16 * 1024;
 pub const LOCK_LEASE_SECONDS: i64 = 60;
 /// The pause before a master tries again to tell the cluster its name.
 pub const ANNOUNCE_RETRY: Duration = Duration::from_millis(100);
-/// The size of one request to the JSON gateway, in bytes, unless `--max-request-bytes` says otherwise.
+/// Maximum size of a request in JSON form, in bytes. A higher `--max-request-bytes` raises this limit.
 pub const GATEWAY_REQUEST_BYTES: usize = 2 * ETCD_MESSAGE_BYTES;
-/// How long the first request of a gateway call may take to arrive.
+/// Time within which the first message of a JSON request must arrive.
 pub const GATEWAY_STALL: Duration = Duration::from_secs(30);
-/// The size of a range that the gateway answers, in bytes of protobuf. Unlike over gRPC, the whole range is held in memory.
+/// Maximum size of a key range that is read as JSON, measured in its protobuf encoding.
+///
+/// Unlike over gRPC, the whole range is held in memory.
 pub const GATEWAY_REPLY_BYTES: usize = 64 * 1024 * 1024;
 /// A message larger than this is converted to or from JSON on another thread.
 pub const GATEWAY_INLINE_BYTES: usize = 64 * 1024;
 
-/// A connection is closed if its client accepts no byte for this long.
+/// Time after which a connection is closed if the client has stopped reading from it.
 pub const WRITE_STALL: Duration = Duration::from_secs(60);
-/// The headers of one request, in bytes.
+/// Maximum size of the headers of one request, in bytes.
 pub const HTTP_HEADER_BYTES: usize = 64 * 1024;
-/// The body of a request that needs no login, in bytes.
+/// Maximum size of a request that needs no authentication, such as a login, in bytes.
 pub const OPEN_BODY_BYTES: usize = 16 * 1024;
 /// For how long a token is valid when no other time is set, as in etcd.
 pub const TOKEN_TTL: Duration = Duration::from_mins(5);
@@ -226,7 +236,9 @@ pub const KNOWN_LOGINS: usize = 64 * 1024;
 pub const HASHES: usize = 2;
 /// The highest cost of a password hash that is checked: its memory in KiB, times its passes.
 pub const HASH_COST: u64 = 512 * 1024;
-/// The lowest and the highest cost of a bcrypt hash that is made or checked. Each step doubles its time; 16 takes some seconds.
+/// Cost of a bcrypt password hash: (minimum, maximum).
+///
+/// Each step doubles the time of a hash; 16 takes some seconds.
 pub const BCRYPT_COST: (u32, u32) = (4, 16);
 /// How often a master that takes over from etcd asks the other members what data they have.
 pub const TAKEOVER_POLL: Duration = Duration::from_millis(200);
@@ -242,7 +254,7 @@ pub(crate) const IMPORT_LAST_EVENT: Duration = Duration::from_secs(10);
 pub const IMPORT_PASSES: usize = 100;
 /// After a wrong password, the next password from the same address waits this long.
 pub const WRONG_PASSWORD_PAUSE: Duration = Duration::from_millis(250);
-/// Unfinished requests and unread answers of one client when no other limit is set, in bytes.
+/// Default limit on the memory for one client's incomplete requests and unread responses, in bytes.
 pub const CLIENT_MEMORY: usize = 256 * 1024 * 1024;
 /// The first number bounds the memory of all users together, and separately that of all anonymous callers. Past it, only callers
 /// that hold less than the second number are served.
@@ -252,7 +264,7 @@ pub const CLIENTS_MEMORY: (usize, usize) = (1024 * 1024 * 1024, 1024 * 1024);
 pub const CALL_BYTES: (usize, usize) = (8 * 1024, 512);
 /// How often a stream that waits for memory checks again.
 pub const MEMORY_POLL: Duration = Duration::from_millis(100);
-/// How long a call waits for a flush, in milliseconds: the maximum, and what 0 stands for.
+/// Time that a call waits for segments to be flushed, in milliseconds: (maximum, default).
 pub const FLUSH_WAIT_MS: (u64, u64) = (600_000, 60_000);
 /// How often a watch of a collection's statistics looks again.
 pub const STATISTICS_POLL: Duration = Duration::from_millis(500);
@@ -276,7 +288,7 @@ pub const SCALE_LEAVE: Duration = Duration::from_secs(20);
 pub(crate) const LAST_OUTPUT: Duration = Duration::from_secs(1);
 /// How long the start of an attempt may hold up others: its command may be on a disk that hangs.
 pub(crate) const START_ALONE: Duration = Duration::from_secs(1);
-/// How long the pull of an image may take.
+/// Time limit for pulling a container image.
 pub const IMAGE_PULL: Duration = Duration::from_secs(30 * 60);
 /// How long a container engine may take to describe itself, or to create or start a container.
 pub const ENGINE_CALL: Duration = Duration::from_secs(120);
@@ -288,13 +300,14 @@ pub const ENGINE_WIND_DOWN: Duration = Duration::from_secs(10);
 pub const CONTAINER_LOOK: Duration = Duration::from_millis(100);
 /// Containers that an executor creates at the same time.
 pub const CONTAINER_CREATIONS: usize = 4;
-/// Health commands that may run in one container, with those that have timed out. Further checks fail.
+/// Maximum number of health check commands running in one container, including commands that have timed out.
+/// Further checks fail.
 pub const CONTAINER_CHECKS: usize = 4;
 /// How often an executor tries to remove a dead container. After that, the container stays until the executor's next start.
 pub const CONTAINER_REMOVALS: u32 = 30;
-/// One file of a resource that goes through the broker, in bytes.
+/// Maximum size of a file that is read or written through the broker, in bytes.
 pub const RESOURCE_FILE_BYTES: usize = 64 * 1024 * 1024;
-/// Files of a resource that the broker lists.
+/// Maximum number of files in a resource that the broker can list.
 pub const RESOURCE_FILES: usize = 100_000;
 /// The timeout of one try of a request to an object store. Also, no retry begins later than this after the first try.
 pub const OBJECT_TIMEOUT: Duration = Duration::from_secs(120);
@@ -342,7 +355,7 @@ pub(crate) const DNS_ANSWER_BYTES: u16 = 4_096;
 #[cfg(not(madsim))]
 pub(crate) const DNS_NAME_PARTS: usize = 256;
 
-/// Services that the metrics name.
+/// Maximum number of services that have their own series in the metrics. The least healthy services come first.
 pub(crate) const METRIC_SERVICES: usize = 1_000;
 /// How long the metrics wait for the state that has the services.
 pub(crate) const METRICS_STATE_WAIT: Duration = Duration::from_millis(500);

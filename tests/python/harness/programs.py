@@ -24,6 +24,9 @@ TRACING = TARGET / "traces/debug/quorate"
 RELEASED_SOURCES = TARGET / "released/sources"
 RELEASED = TARGET / "released/debug/quorate"
 
+# Tests of generated pages rewrite them.
+WRITES_DOCS = "QUORATE_WRITE_DOCS" in os.environ
+
 # The program reads its settings from these: those of whoever runs the tests must not reach it.
 for name in [name for name in os.environ if name.startswith("QUORATE_")]:
     del os.environ[name]

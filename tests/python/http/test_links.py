@@ -5,7 +5,7 @@ import pathlib
 import pytest
 from links import Tree
 from members import run
-from programs import ROOT
+from programs import DOCS, ROOT
 
 
 @pytest.fixture(scope="module")
@@ -50,3 +50,20 @@ def test_each_form_is_checked(tmp_path: pathlib.Path, name: str, template: str, 
         (tmp_path / name).write_text(template.format(target).replace("PAGE", page))
         tree = Tree(tmp_path, [name, page])
         assert len([*tree.broken_links(), *tree.broken_mentions()]) == problems, target
+
+
+@pytest.mark.parametrize(
+    ("name", "sections"),
+    [
+        ("databases.md", ["When a task pauses"]),
+        ("kubernetes.md", []),
+        ("monitoring.md", []),
+        ("operations.md", ["Open files"]),
+        ("recovery.md", ["A majority is lost", "All addresses have changed", "A lost disk", "A slow disk"]),
+        ("recovery.md", ["A follower far behind", "Damage found while it runs", "Masters whose states differ"]),
+        ("recovery.md", ["Disk space"]),
+    ],
+)
+def test_pages_named_by_released_messages_and_alerts_lead_to_their_sections(name: str, sections: list[str]) -> None:
+    text = (DOCS / name).read_text()
+    assert [section for section in sections if f"[{section}](" not in text] == []

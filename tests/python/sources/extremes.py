@@ -162,6 +162,27 @@ def values(is_mariadb: bool) -> Iterator[Trial]:
                 yield trial
 
 
+def narrowed() -> Iterator[Trial]:
+    """A target cuts trailing spaces with only a note, which must not be lost among the notes that are expected."""
+    neighbours = ["n INT", "n DECIMAL(9, 1) AS (id * 0.25) STORED", "n ENUM('a')"]
+    for neighbour, way, is_cut in itertools.product(neighbours, ["load", "insert", "update"], [True, False]):
+        value = "'ab    '" if is_cut else "'ab '"
+        names, rest = ("id, c, n", ", 0") if "ENUM" in neighbour else ("id, c", "")
+        # More rows than a server lists warnings by default.
+        filled = ", ".join(f"({number}, 'x'{rest})" for number in range(1, 2000))
+        last = "'x'" if way == "update" else value
+        insert = f"SET sql_mode = ''; INSERT t ({names}) VALUES {filled}, (2001, {last}{rest});"
+
+        table = f"CREATE TABLE t (id INT PRIMARY KEY, c VARCHAR(9), {neighbour});"
+        yield Trial(
+            f"{value} beside {neighbour} by {way}",
+            loaded=table + ("" if way == "insert" else insert),
+            synced={"insert": insert, "update": f"UPDATE t SET c = {value} WHERE id > 1990"}.get(way, ""),
+            prepared=table.replace("VARCHAR(9)", "VARCHAR(3)"),
+            may_pause="would change a value" if is_cut else "",
+        )
+
+
 def conversions(label: str, changes: list[tuple[str, str, str]]) -> Trial:
     trial = Trial(label, SESSION, SESSION)
     for number, (old, value, new) in enumerate(changes):

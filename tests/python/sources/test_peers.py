@@ -35,6 +35,12 @@ def test_extreme_values_between_mariadb_and_mysql(source, target, trials):
         servers.check(trials(source is MariaDb))
 
 
+@pytest.mark.parametrize("kind", [MariaDb, MySql8])
+def test_a_narrower_column_loses_no_trailing_spaces(kind):
+    with pair(kind, kind) as servers:
+        servers.check(extremes.narrowed())
+
+
 @pytest.mark.parametrize(("source", "target"), [(MariaDb, MySql), (MySql8, MariaDb), (MySql, MariaDb)])
 def test_statements_that_change_several_tables(source, target):
     with pair(source, target) as servers:
@@ -47,7 +53,7 @@ def test_a_route_parts_two_tables_that_the_target_takes_for_one(is_loaded):
         copy = Copy(servers.cluster, servers.source, servers.target, "s")
         twin = "CREATE TABLE s.T LIKE s.t; INSERT s.T VALUES (2);"
         copy.source(f"CREATE DATABASE s; CREATE TABLE s.t (id INT); INSERT s.t VALUES (1); {'' if is_loaded else twin}")
-        copy.start()
+        copy.submit()
         if is_loaded:
             copy.catch_up()
             copy.source(twin)

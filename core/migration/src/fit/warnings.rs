@@ -44,6 +44,12 @@ impl Warning {
         warnings.iter().find(|warning| !warning.is_note && !HARMLESS.contains(&warning.code)).or(kept_key)
     }
 
+    /// Whether it says that a value of this column was cut. For trailing spaces, even a strict session only notes that.
+    #[must_use]
+    pub fn cuts(&self, column: &str) -> bool {
+        self.code == TRUNCATED && self.text.contains(&format!("'{column}'"))
+    }
+
     /// Finds the warning by which a statement has changed a value. Each of its `empty_enums` has one, and is as the source has it.
     #[must_use]
     pub fn about_rows(warnings: &[Self], empty_enums: usize) -> Option<&Self> {

@@ -20,7 +20,7 @@ use quorate_migration::{
     servers::Expectation,
 };
 use serde_json::Value;
-use std::{collections::BTreeSet, io::Write as _, ops::Range};
+use std::{collections::BTreeSet, io::Write as _, ops::Range, sync::Arc};
 
 /// What a statement needs of its session.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -44,6 +44,8 @@ pub(super) struct Statement {
     pub(super) empty_enums: usize,
     /// Whether its table has generated columns. The target warns where it rounds those, as the source has.
     pub(super) may_round: bool,
+    /// The columns that must not be cut, whatever other warnings are expected.
+    pub(super) texts: Option<Arc<[String]>>,
     /// `None`: it must keep its place among all other statements.
     pub(super) row: Option<RowParts>,
 }

@@ -13,13 +13,15 @@ use quorate_migration::{
     error::{Error, Outcome},
     fit::Warning,
 };
-use std::{collections::BTreeMap, io::Write as _};
+use std::{collections::BTreeMap, io::Write as _, sync::Arc};
 
 /// A packet is sent when it has this many bytes.
 const PACKET_BYTES: usize = 256 * 1024;
 
 /// The most empty values of an `ENUM` that are joined into one statement. A server counts its warnings in 16 bits.
 pub(super) const EMPTY_ENUMS: usize = 30_000;
+/// The most warnings of one statement that a server can list.
+const LISTED_WARNINGS: usize = 65_535;
 const SHOW_WARNINGS: &str = "SHOW WARNINGS";
 
 /// Rows are written as they are, and one that the target cannot hold is an error.
@@ -47,6 +49,7 @@ pub fn is_own_variable(name: &str) -> bool {
 }
 
 /// A statement in the packet that is not sent yet.
+#[derive(Default)]
 struct Queued {
     start: usize,
     /// See [`Statement::values_at`].
@@ -54,6 +57,8 @@ struct Queued {
     must_find: Option<u64>,
     /// How many warnings it is expected to have. `None`: they do not count.
     warnings: Option<usize>,
+    /// See [`Statement::texts`].
+    texts: Option<Arc<[String]>>,
 }
 
 /// A line of [`SHOW_WARNINGS`], which may quote any bytes.
@@ -75,13 +80,19 @@ impl Queued {
         if self.must_find.is_some_and(|rows| rows != found) {
             return Some(Flaw::MissedRow);
         }
-        let expected = self.warnings.filter(|expected| count > *expected)?;
+        let texts = self.texts.as_deref().unwrap_or_default();
+        let expected = self.warnings.unwrap_or(0);
+        if count <= expected || (self.warnings.is_none() && texts.is_empty()) {
+            return None;
+        }
         let Some(listed) = listed else { return Some(Flaw::Unlisted) };
 
-        match Warning::about_rows(listed, expected) {
+        let cut = listed.iter().find(|warning| texts.iter().any(|column| warning.cuts(column)));
+        let is_partial = listed.len() < count || count == LISTED_WARNINGS;
+        match cut.or_else(|| Warning::about_rows(listed, self.warnings?)) {
             Some(warning) => Some(Flaw::Warning(format!("the {warning}"))),
             // A session that is not strict only warns where it cuts a value.
-            None => (expected > 0 && listed.len() < count)
+            None => (is_partial && (expected > 0 || !texts.is_empty()))
                 .then(|| Flaw::Warning("more warnings than it lists".to_owned())),
         }
     }
@@ -107,7 +118,7 @@ impl Connection {
         let mut conn = endpoint.connect().await?;
         let settings = endpoint.in_time(Settings::read(&mut conn)).await?;
 
-        let mut assignments = Vec::new();
+        let mut assignments = vec![format!("max_error_count = {LISTED_WARNINGS}")];
         for (name, value) in variables {
             if !sql::is_word(name) {
                 return Err(Error::Permanent(format!("session has {name:?}, which is no variable")));
@@ -193,7 +204,13 @@ impl Connection {
                 self.packet.push(b',');
                 self.packet.extend_from_slice(&sql[at..]);
             }
-            _ => self.push(sql, *values_at, *must_find, warnings),
+            _ => {
+                let texts = statement.texts.clone().filter(|_| !self.may_round);
+                self.push(
+                    sql,
+                    Queued { start: 0, values_at: *values_at, must_find: *must_find, warnings, texts },
+                );
+            }
         }
         Ok(())
     }
@@ -203,17 +220,11 @@ impl Connection {
         if self.modes.replace(modes) != Some(modes) {
             let mode = if modes.has_invalid_enum { LENIENT } else { STRICT };
             let set = format!("SET foreign_key_checks = {}, sql_mode = {mode}", u8::from(modes.cascades));
-            self.push(set.as_bytes(), None, None, None);
+            self.push(set.as_bytes(), Queued::default());
         }
     }
 
-    fn push(
-        &mut self,
-        sql: &[u8],
-        values_at: Option<usize>,
-        must_find: Option<u64>,
-        warnings: Option<usize>,
-    ) {
+    fn push(&mut self, sql: &[u8], queued: Queued) {
         debug_assert!(
             !self.queued.is_empty() || self.packet.is_empty(),
             "each byte of the packet is of a queued statement"
@@ -225,7 +236,7 @@ impl Connection {
             }
             self.packet.push(b';');
         }
-        self.queued.push(Queued { start: self.packet.len(), values_at, must_find, warnings });
+        self.queued.push(Queued { start: self.packet.len(), ..queued });
         self.packet.extend_from_slice(sql);
     }
 

@@ -3,7 +3,7 @@
 use super::sql;
 use mysql_async::{Conn, Row, prelude::Queryable as _};
 use quorate_migration::name::{TableName, quote};
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 /// `ER_BAD_DB_ERROR` and `ER_NO_SUCH_TABLE`.
 const ABSENT: [u16; 2] = [1049, 1146];
@@ -168,6 +168,13 @@ impl Layout {
 
     pub(super) fn has_generated(&self) -> bool {
         self.columns.iter().any(|column| column.is_generated)
+    }
+
+    /// The stored columns of text, if the table has other columns whose warnings are expected.
+    pub(super) fn watched_texts(&self) -> Option<Arc<[String]>> {
+        self.columns.iter().find(|column| column.is_generated || column.kind == Kind::Enum)?;
+        let texts = self.columns.iter().filter(|it| !it.is_generated && matches!(it.kind, Kind::Text(_)));
+        Some(Arc::from_iter(texts.map(|column| column.name.clone()))).filter(|names| !names.is_empty())
     }
 
     /// The columns that have values of their own.

@@ -99,6 +99,7 @@ fn merged(alike: &[Statement]) -> Statement {
         sql,
         must_find: Some(rows.len() as u64),
         may_round: alike[0].may_round,
+        texts: alike[0].texts.clone(),
         ..Statement::default()
     }
 }

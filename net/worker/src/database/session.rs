@@ -288,6 +288,7 @@ impl Session {
         }
 
         let may_round = table.layout.has_generated();
+        let texts = table.layout.watched_texts();
         let mut renderer = Renderer::new(write.rows, table, write.expectation)?;
         loop {
             let statements = renderer.next(trail)?;
@@ -296,7 +297,9 @@ impl Session {
                 return Ok(());
             }
             for statement in Vec::from_iter(
-                statements.into_iter().flat_map(|it| merger.add(Statement { may_round, ..it })),
+                statements
+                    .into_iter()
+                    .flat_map(|it| merger.add(Statement { may_round, texts: texts.clone(), ..it })),
             ) {
                 self.connection.queue(&statement).await?;
             }
@@ -461,10 +464,11 @@ impl servers::Session<Databases> for Session {
         }
 
         let may_round = layout.has_generated();
+        let texts = layout.watched_texts();
         let empty_enums = rows.empty_enums;
         let modes = Modes { cascades: false, has_invalid_enum: empty_enums > 0 };
         self.connection
-            .queue(&Statement { sql, modes, empty_enums, may_round, ..Statement::default() })
+            .queue(&Statement { sql, modes, empty_enums, may_round, texts, ..Statement::default() })
             .await?;
         self.connection.flush().await?;
 

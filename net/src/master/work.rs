@@ -31,6 +31,7 @@ pub(crate) struct WorkDone {
     start: Instant,
     syncs: AtomicU64,
     sync_us: AtomicU64,
+    last_sync_us: AtomicU64,
     entries: AtomicU64,
     bytes: AtomicU64,
     turns: AtomicU64,
@@ -55,6 +56,7 @@ impl Default for WorkDone {
             start: Instant::now(),
             syncs: zero(),
             sync_us: zero(),
+            last_sync_us: zero(),
             entries: zero(),
             bytes: zero(),
             turns: zero(),
@@ -89,6 +91,11 @@ impl WorkDone {
     /// A histogram for times from a quarter of a millisecond to 8 s.
     pub(crate) fn seconds() -> Histogram {
         Histogram::new(exponential_buckets(0.000_25, 2.0, 16))
+    }
+
+    /// How long the last write to the log took.
+    pub(crate) fn last_sync(&self) -> Duration {
+        Duration::from_micros(self.last_sync_us.load(Relaxed))
     }
 
     /// Records how long a request on a stream waited for its answer.
@@ -135,6 +142,7 @@ impl WorkDone {
         self.syncs.fetch_add(1, Relaxed);
         self.sync_seconds.observe(took.as_secs_f64());
         self.sync_us.fetch_add(micros(took), Relaxed);
+        self.last_sync_us.store(micros(took), Relaxed);
         self.entries.fetch_add(entries as u64, Relaxed);
         self.bytes.fetch_add(bytes as u64, Relaxed);
     }

@@ -61,6 +61,8 @@ pub const SAVE_PAUSE: Duration = Duration::from_millis(100);
 pub const SAVE_RETRY: Duration = Duration::from_secs(2);
 /// The pause before the next log segment is prepared again, if there was too little disk space for it.
 pub const PREPARE_RETRY: Duration = Duration::from_millis(200);
+/// How often the record of the log's end is synced in the background, if it has changed.
+pub(crate) const TAIL_SYNC: Duration = Duration::from_secs(1);
 /// How often a master checks the free space on its disk.
 pub const SPACE_PERIOD: Duration = Duration::from_secs(1);
 /// How many checks in a row must find enough space before the master clears its alarm.
@@ -78,6 +80,8 @@ pub const BATCH_BYTES: usize = PEER_MESSAGE_BYTES + 1024;
 pub const JOINED_BATCH_BYTES: usize = 3 * 1024 * 1024;
 /// How long a master that is stopped waits until another one leads.
 pub const HAND_OVER: Duration = Duration::from_secs(1);
+/// The most time that slow disks add to [`HAND_OVER`].
+pub(crate) const SLOW_HAND_OVER: Duration = Duration::from_secs(6);
 /// The pause before a stopping leader asks another voter to take over.
 pub const HAND_OVER_PAUSE: Duration = Duration::from_millis(20);
 /// Connected masters that this one does not know as members: they were added while it was down.

@@ -6,6 +6,7 @@
 //! checksums.
 
 use super::{
+    begun::TailRecords,
     disk::{Disk, remove_if_there},
     error::DiskError,
     identity::is_marked,
@@ -13,8 +14,8 @@ use super::{
     snapshots::SnapshotStore,
 };
 use crate::shared::{
-    limits::PREPARE_RETRY,
-    rt::{lock, mpsc, timeout},
+    limits::{PREPARE_RETRY, TAIL_SYNC},
+    rt::{Duration, Instant, lock, mpsc, timeout},
 };
 use quorate_core::limits;
 use std::{
@@ -209,6 +210,7 @@ impl Recycler {
 pub(super) enum Chore {
     Retire(u64),
     Prepare(u64),
+    SyncTail,
 }
 
 /// What the helper reports to the log.
@@ -289,7 +291,7 @@ impl Chores {
         else {
             return None;
         };
-        Some(Helper { recycler, chores, later: None, done })
+        Some(Helper { recycler, chores, later: None, synced_tail: None, last_chore: Duration::ZERO, done })
     }
 }
 
@@ -300,6 +302,9 @@ pub struct Helper {
     chores: mpsc::UnboundedReceiver<Chore>,
     /// The next segment, if there was too little space for it.
     later: Option<u64>,
+    synced_tail: Option<[u64; 3]>,
+    /// How long the last chore took.
+    last_chore: Duration,
     done: Arc<Mutex<Done>>,
 }
 
@@ -308,9 +313,11 @@ impl Helper {
     /// after each segment that is removed, and periodically.
     pub async fn run(mut self) {
         while let Some(chore) = self.next().await {
+            let begun = Instant::now();
             if !self.work(chore) || !self.try_again(chore) {
                 return;
             }
+            self.last_chore = begun.elapsed();
         }
     }
 
@@ -331,7 +338,11 @@ impl Helper {
 
     /// Waits for the next chore. A postponed preparation is due again after [`PREPARE_RETRY`] without one.
     async fn next(&mut self) -> Option<Chore> {
-        let Some(later) = self.later else { return self.chores.recv().await };
+        let Some(later) = self.later else {
+            // On a slow disk, this takes at most a tenth of its time.
+            let pause = TAIL_SYNC.max(self.last_chore * 9);
+            return timeout(pause, self.chores.recv()).await.unwrap_or(Some(Chore::SyncTail));
+        };
         let found = timeout(PREPARE_RETRY, self.chores.recv()).await;
         found.unwrap_or(Some(Chore::Prepare(later)))
     }
@@ -349,11 +360,16 @@ impl Helper {
         let result = match chore {
             Chore::Retire(sequence) => self.recycler.retire(sequence).map(|()| None),
             Chore::Prepare(sequence) => self.recycler.prepare_whole(sequence).map(Some),
+            Chore::SyncTail => {
+                let (disk, identity) = self.recycler.snapshots.directory();
+                let tail = TailRecords { disk: &*disk, storage: identity.storage };
+                tail.sync_end(&mut self.synced_tail).map(|()| None)
+            }
         };
 
         let mut done = lock(&self.done);
         match (chore, result) {
-            (Chore::Retire(_), Ok(_)) => {}
+            (Chore::Retire(_) | Chore::SyncTail, Ok(_)) => {}
             (Chore::Prepare(_), Ok(ready)) => {
                 done.ready = ready;
                 done.full = None;
@@ -371,7 +387,7 @@ impl Helper {
                 self.later = Some(sequence);
             }
             (_, Err(error)) => {
-                tracing::error!(%error, "the next segment of the log cannot be made ready");
+                tracing::error!(%error, "background work on the log has failed");
                 done.failed = Some(error);
             }
         }

@@ -148,7 +148,7 @@ impl Driver {
         self.tape = tape;
     }
 
-    /// Runs until the node stops for good. `stored`: the provenance in its data directory.
+    /// Runs until the node stops permanently. `stored`: the provenance in its data directory.
     pub(crate) async fn run(mut self, stored: v2::Provenance) -> StopReason {
         self.drain();
         if stored != v2::Provenance::default() {

@@ -2,7 +2,7 @@
 
 use super::{Failures, RunningNode, ServerError, panicked};
 use crate::shared::{
-    limits::{HAND_OVER, HAND_OVER_PAUSE},
+    limits::{HAND_OVER, HAND_OVER_PAUSE, SLOW_HAND_OVER},
     rt::{self, Instant, select},
 };
 use quorate_proto::v1::{self as pb, RefusalCode, client_reply::Body as Reply, client_request::Body as Ask};
@@ -55,7 +55,8 @@ impl RunningNode {
             _ => false,
         };
 
-        let until = Instant::now() + HAND_OVER;
+        // Two syncs for the successor to catch up, two for its election, and two for the last proposals.
+        let until = Instant::now() + HAND_OVER + SLOW_HAND_OVER.min(6 * node.work().last_sync());
         let request = pb::TransferLeaderRequest { to: 0, from: node.identity().node.0 };
         while leads().await {
             let left = until.saturating_duration_since(Instant::now());

@@ -1,8 +1,9 @@
 //! Tells corruption at the end of the log from a torn write.
 //!
 //! No later batch vouches for the last one, so the evidence is kept outside the log, in the file [`begun`].
-//! After each sync, and before anything is acknowledged, the log's end is recorded there. That record is not
-//! synced itself: it survives the end of the process, but after a power loss it may be out of date.
+//! After each sync, and before anything is acknowledged, the log's end is recorded there. That record is
+//! synced only in the background: it survives the end of the process, but after a power loss it may be about a
+//! second out of date.
 //!
 //! | the readable log | the record is from | verdict |
 //! |---|---|---|
@@ -95,6 +96,20 @@ impl TailRecords<'_> {
     /// Records that the log is durable up to `end`.
     pub(crate) fn record_end(self, boot: u64, end: Point) -> Result<(), DiskError> {
         self.write(Slot::SyncedEnd, [boot, end.sequence, end.offset])
+    }
+
+    /// Makes the record of the end durable, unless it is still the one in `synced`.
+    pub(crate) fn sync_end(self, synced: &mut Option<[u64; 3]>) -> Result<(), DiskError> {
+        if self.disk.boot_id().is_none() {
+            return Ok(());
+        }
+
+        let current = self.read(Slot::SyncedEnd)?;
+        if current.is_some() && current != *synced {
+            self.disk.sync(begun::FILE)?;
+            *synced = current;
+        }
+        Ok(())
     }
 
     /// Copies a new term or vote. The caller syncs the file.

@@ -77,6 +77,29 @@ fn after_a_power_loss_corruption_is_refused_or_uncertain_and_loses_no_vote() {
     assert!(opened > 10, "{opened}");
 }
 
+#[cfg(not(madsim))]
+#[test]
+fn batches_that_vanish_in_a_power_loss_are_missed_once_the_helper_has_synced_the_record() {
+    use crate::shared::{limits::TAIL_SYNC, rt::timeout};
+
+    let disk = Arc::new(MemoryDisk::new());
+    let (mut storage, _) = open_sized(&disk, SEGMENT).unwrap();
+    let helper = storage.helper().unwrap();
+    let begin = decode_segment(&disk.read(&file_name(1), 0, 1 << 20).unwrap()).unwrap().end;
+    for index in 1..=3 {
+        storage.write(&[entries(1, index, index, 90)]).unwrap();
+    }
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
+    runtime.block_on(async { timeout(2 * TAIL_SYNC, helper.run()).await });
+
+    for seed in 0..50 {
+        let copy = Arc::new(MemoryDisk::clone(&disk));
+        copy.power_loss(&mut Rng::new(seed, 0));
+        CORRUPTIONS[0](&copy, begin);
+        assert!(matches!(open_sized(&copy, SEGMENT).map(drop), Err(OpenError::Lost { .. })), "seed {seed}");
+    }
+}
+
 #[test]
 fn a_write_that_a_kill_has_torn_is_skipped_without_doubt() {
     let (disk, _) = written();

@@ -3,7 +3,7 @@
 import json
 import shutil
 
-from members import PATIENT, READY, b64, run, wait_until
+from members import PATIENT, READY, Member, b64, run, wait_until
 from programs import PROGRAM
 from swapping import EVERYTHING, PASSWORDS, RELEASES, Swappable, add_users, error_in, refusal, stop
 
@@ -34,6 +34,31 @@ def test_a_rehearsal_reports_on_a_running_etcd_and_makes_no_file():
         ):
             assert text in done.stdout
         assert set(cluster.place.rglob("*")) == files
+
+
+def test_a_rehearsal_never_advises_to_start_a_member_that_runs():
+    with Swappable(RELEASES[0], 1) as cluster:
+        voter, added = cluster.members[0], Member("added")
+
+        def assert_advice(member, *flags, saying):
+            done = cluster.rehearse(member, *flags)
+            assert done.returncode == 1 and saying in done.stderr, done.stderr
+            assert "start" not in done.stderr, done.stderr
+
+        assert_advice(voter, "--advertise-client-urls", added.url, saying="pass the --advertise-client-urls")
+        assert_advice(voter, "--advertise-client-urls=unix://socket:0", saying="add a unique http or https URL")
+
+        learner = voter.call("cluster/member/add", peerURLs=[added.peer], isLearner=True)["member"]["ID"]
+        cluster.members.append(added)
+        cluster.start(added, "--initial-cluster-state=existing").says(READY)
+        assert_advice(added, saying="`etcdctl member promote`")
+        assert_advice(voter, saying="is a learner: promote or remove it")
+
+        wait_until(
+            "the promotion", lambda: voter.request("/v3/cluster/member/promote", json.dumps({"ID": learner}))[0] == 200
+        )
+        stop(added)
+        assert_advice(voter, saying="check that the cluster has a leader")
 
 
 def test_a_diverged_member_is_named_by_the_rehearsal_and_overrules_nobody():

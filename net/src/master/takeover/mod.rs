@@ -181,7 +181,7 @@ fn founders(content: &Content) -> Result<Vec<pb::TakeoverMember>, String> {
     let count = content.members.len();
     if count > VOTERS {
         return Err(format!(
-            "the etcd has {count} members, and {VOTERS} is the limit: start it again, and remove some"
+            "the etcd has {count} members, and {VOTERS} is the limit: remove members while etcd is running"
         ));
     }
 
@@ -189,7 +189,7 @@ fn founders(content: &Content) -> Result<Vec<pb::TakeoverMember>, String> {
     for (&id, member) in &content.members {
         if member.is_learner {
             return Err(format!(
-                "the member {id:x} is a learner: start the etcd again, and promote or remove it"
+                "the member {id:x} is a learner: promote or remove it while etcd is running"
             ));
         }
 

@@ -65,7 +65,7 @@ pub(super) fn run(given: &Given, layer: Layer, files: &Files, member: &Member) -
         Start::WithoutEtcd => {
             return Err(Failure::refused(format!("{} has no files of etcd", files.directory.display()))
                 .with_next(
-                    "give the flags, the ETCD_ variables and the working directory of the member's unit",
+                    "use the same flags, ETCD_ variables and working directory as the member's etcd service",
                 ));
         }
     }
@@ -146,7 +146,7 @@ fn check_room(files: &Files, state: &State, reserve: u64) -> Result<(), Failure>
     for folder in [files.directory.clone(), files.directory.join("member")] {
         access(&folder, Access::WRITE_OK).map_err(|error| {
             Failure::refused(format!("cannot write {}: {error}", folder.display()))
-                .with_next("run this as the user of the member's unit")
+                .with_next("run this command as the user that runs the etcd service")
         })?;
     }
 

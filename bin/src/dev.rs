@@ -23,11 +23,11 @@ const POLL: Duration = Duration::from_millis(200);
 const MASTERS: u64 = 3;
 const EXAMPLES: &str = "\
 Examples:
-  Start a cluster that is gone after Ctrl-C:
+  Start a temporary cluster, whose data is deleted when you press Ctrl-C:
     quorate dev
-  Start one that keeps its data, and its ports, for the next time:
+  Start a cluster that keeps its data and ports across restarts:
     quorate dev --data-dir ./dev --port 7701
-  Use it from another terminal; unless it has the port 7701, begin with the line that dev prints:
+  Use the cluster from another terminal. If it is not on port 7701, first run the export command that `quorate dev` prints:
     export QUORATE_ENDPOINTS=...
     quorate status";
 
@@ -35,19 +35,20 @@ Examples:
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct DevArgs {
-    /// Keep the data here; without it, in a temporary directory that is removed at the end
+    /// Directory in which to keep the cluster's data [default: a temporary directory that is deleted on exit]
     #[arg(long, value_name = "DIRECTORY")]
     data_dir: Option<PathBuf>,
-    /// The first of six ports in a row for the masters; 0 = any [default: 7701 if those are free; any with --data-dir]
+    /// First of six consecutive ports for the masters, or 0 for any free ports [default: 7701 if the six ports are free and
+    /// --data-dir is not set, otherwise 0]
     #[arg(long, value_name = "PORT")]
     port: Option<u16>,
-    /// Number of executors; they have the labels zone=a and zone=b in turns
+    /// Number of executors. They are labeled zone=a and zone=b alternately
     #[arg(long, value_name = "NUMBER", default_value_t = 2, value_parser = clap::value_parser!(u64).range(0..=20))]
     agents: u64,
-    /// Slots of each executor
+    /// Number of slots on each executor
     #[arg(long, value_name = "NUMBER", default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=1000))]
     slots: u32,
-    /// Run jobs with an image by podman or docker
+    /// Container engine for jobs that specify an image: podman or docker
     #[arg(long, value_name = "ENGINE")]
     containers: Option<ContainerEngine>,
 }

@@ -60,8 +60,8 @@ fn invalid_flags_are_usage_errors() {
     assert_wrong_use(&["job", "show", "-x"], "-x");
     assert_wrong_use(&["kv", "cas", "k", "v"], "--if-absent");
     assert_wrong_use(&["kv", "cas", "k", "v", "--if-absent", "--if-revision", "3"], "--if-revision");
-    assert_wrong_use(&["status", "--endpoints", "nowhere"], "flag --endpoints: `nowhere` is no address");
-    assert_wrong_use(&["status", "--timeout", "soon"], "`soon` is no duration");
+    assert_wrong_use(&["status", "--endpoints", "nowhere"], "flag --endpoints: `nowhere` is not an address");
+    assert_wrong_use(&["status", "--timeout", "soon"], "`soon` is not a duration");
     assert_wrong_use(&["status", "-o", "xml"], "xml");
 }
 
@@ -87,7 +87,7 @@ fn invalid_settings_of_a_master_are_usage_errors() {
     assert_wrong_use(&server(&["--scrub-rate", "fast"]), "scrub.rate: `fast` is wrong");
     assert_wrong_use(&["alarm", "disarm", "0"], "0");
     assert_wrong_use(&["wal", "dump", "--data-dir", "/nonexistent", "--from", "x"], "--from");
-    assert_wrong_use(&server(&["--log-level", "loud"]), "`loud` is no level");
+    assert_wrong_use(&server(&["--log-level", "loud"]), "`loud` is not a log level");
     assert_wrong_use(&server(&["--config", "/nonexistent.toml"]), "/nonexistent.toml cannot be read");
     let node = ["server", "--node", "7", "--members", MEMBERS, "--data-dir", "/nonexistent"];
     assert_wrong_use(&node, "flag --node: node is 7, but the members are 1");

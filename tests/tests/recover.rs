@@ -85,7 +85,7 @@ fn save_under_load(file: &Path) -> (Acknowledged, Acknowledged) {
     let follower = cluster.others(cluster.leader())[0];
     let cli = cluster.cli_to(&[follower]);
     cli.run(&["snapshot", "save", &name]).ok();
-    cli.run(&["snapshot", "save", &name]).refused(1, &[&name, "is there already", "--overwrite"]);
+    cli.run(&["snapshot", "save", &name]).refused(1, &[&name, "already exists", "--overwrite"]);
     writer.wait_more(50, SOON);
     cli.run(&["snapshot", "save", &name, "--overwrite"]).ok();
     assert!(!file.with_file_name("backup.snapshot.part").exists(), "nothing is left beside it");

@@ -19,13 +19,14 @@ use serde_json::json;
 use std::path::PathBuf;
 
 const EXAMPLES: &str = "\
-Each setting can be given in the file, in the environment (QUORATE_ and the key in capitals, such as QUORATE_SLOTS), and by \
-its flag; a flag goes over the environment, and that over the file. The masters are found through --endpoints.
+You can specify each setting as a flag, as an environment variable, or in the configuration file. Flags override environment \
+variables, which override the file. For example, --slots is QUORATE_SLOTS in the environment, and `slots` in the file. Use \
+--endpoints to specify the addresses of the masters.
 
 Examples:
-  Offer four slots to the cluster on this machine:
+  Run an executor with four slots for a cluster on this machine:
     quorate agent --slots 4 --data-dir ./agent-1
-  Offer this machine to a cluster elsewhere:
+  Run an executor for a remote cluster, with TLS:
     quorate agent --endpoints 10.0.0.1:7701,10.0.0.2:7701 --listen 10.0.0.9:7801 --data-dir ./agent --tls-ca ca.pem --tls-cert executor.pem --tls-key executor-key.pem";
 
 /// Runs one executor until it is told to stop.
@@ -35,7 +36,7 @@ pub(super) struct AgentArgs {
     /// Read settings from this TOML file [env: QUORATE_CONFIG]
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Check the settings, the certificates and the container engine, and do not start
+    /// Validate the settings, certificates and container engine, and exit
     #[arg(long)]
     check: bool,
     /// Stop when stdin is closed

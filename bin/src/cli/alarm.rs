@@ -10,27 +10,30 @@ use quorate_proto::v1 as pb;
 use serde_json::{Value, json};
 
 const EXAMPLES: &str = "\
-An alarm of the kind `space` names a master that is short of disk space. When too few others have some, the cluster takes no \
-put, no compare-and-set and no job; reads, deletes and all that runs go on.
-One of the kind `differs` names a master whose state is wrong, and which serves nothing: replace it (`quorate member replace`).
-One of the kind `quota` says that the keys and their history have reached what `quorate kv limits` allows.
+A `space` alarm means that a master is low on disk space. If too few masters have enough space, the cluster rejects puts, \
+compare-and-set requests and new jobs. Reads and deletes still work, and running tasks continue.
+
+A `differs` alarm means that a master's state has diverged, and the master has stopped serving. Replace it with \
+`quorate member replace`.
+
+A `quota` alarm means that the keys and their history have reached the storage quota, which you set with `quorate kv limits`.
 
 Examples:
-  See what is wrong, and where:
+  List the active alarms:
     quorate alarm list
-  There is space again, everywhere:
+  Clear all alarms after you have freed disk space:
     quorate alarm disarm
-  There is space again on master 2:
+  Clear only the alarms of master 2:
     quorate alarm disarm 2";
 
-/// What can be asked about alarms.
+/// The subcommands of `quorate alarm`.
 #[derive(Debug, Subcommand)]
 #[command(after_help = EXAMPLES)]
 pub(super) enum AlarmCommand {
-    /// List the alarms
+    /// List the active alarms
     #[command(after_help = EXAMPLES)]
     List,
-    /// Take alarms back, once what they say is mended; a master that still has no room raises its own again
+    /// Clear alarms after you have fixed their cause. A master that is still low on disk space raises its alarm again
     #[command(after_help = EXAMPLES)]
     Disarm(Which),
 }
@@ -38,7 +41,7 @@ pub(super) enum AlarmCommand {
 /// Whose alarm.
 #[derive(Debug, Args)]
 pub(super) struct Which {
-    /// Id of the master; without it, all of them
+    /// ID of the master whose alarms to clear [default: all masters]
     #[arg(value_name = "ID", value_parser = clap::value_parser!(u64).range(1..))]
     id: Option<u64>,
 }
@@ -77,7 +80,7 @@ fn print(alarms: &[pb::Alarm], format: Format) -> Result<(), Failure> {
 
     if alarms.is_empty() {
         // To stderr, because scripts count the lines of stdout.
-        output::note("no alarms: the cluster takes data");
+        output::note("no alarms: the cluster accepts writes");
     }
 
     let mut table = Table::new(["NODE", "KIND", "MESSAGE"]);

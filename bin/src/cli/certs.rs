@@ -28,14 +28,14 @@ use std::{
 };
 
 const EXAMPLES: &str = "\
-Whoever has ca-key.pem can be anybody: keep it away from the machines of the cluster.
+Anyone who has ca-key.pem can impersonate any user or master. Do not store it on the cluster's machines.
 
 Examples:
-  Make an authority, and certificates for the masters, the executors and the user root:
+  Create a CA, and certificates for the masters, the executors and the root user, in the directory `certs`:
     quorate certs create certs --hosts 10.0.0.1,10.0.0.2,10.0.0.3
-  Make one for another user:
+  Issue a certificate for the user ann:
     quorate certs issue certs ann
-  Renew that of the masters, with the hosts that it has:
+  Renew the masters' certificate for the same hosts:
     quorate certs issue certs master --renew";
 
 /// The name of the authority's files.
@@ -48,21 +48,22 @@ const BACKDATED: Duration = Duration::from_hours(1);
 #[derive(Debug, Subcommand)]
 #[command(after_help = EXAMPLES)]
 pub(super) enum CertsCommand {
-    /// Make an authority, and the certificates master, executor and root
+    /// Create a certificate authority (CA), and certificates for the masters, the executors and the root user
     #[command(after_help = EXAMPLES)]
     Create(Set),
-    /// Make one more certificate of that authority
+    /// Issue or renew a certificate with an existing CA
     #[command(after_help = EXAMPLES)]
     Issue {
         #[command(flatten)]
         set: Set,
-        /// Its common name, which is its user, and the name of its files
+        /// Common name of the certificate, which is also its user name and the base name of its files
         #[arg(value_parser = name)]
         name: String,
-        /// Whose it is [default: user]
+        /// Kind of certificate to issue [default: user]
         #[arg(long = "for", value_enum, ignore_case = true)]
         kind: Option<Kind>,
-        /// Replace the files of this name; it keeps its kind, and its hosts and domain unless these are given
+        /// Replace the existing certificate with this name. The new certificate has the same kind, and keeps its hosts and domain
+        /// unless you pass --hosts or --domain
         #[arg(long)]
         renew: bool,
     },
@@ -111,8 +112,9 @@ impl Kept {
         let names = certificates::all_in(&fs::read(path)?).first().and_then(|der| Names::of(der));
 
         names.ok_or_else(|| "damaged names".to_owned()).and_then(Self::of).map_err(|what| {
-            Failure::refused(format!("{} has {what}, which a renewal cannot keep", path.display()))
-                .with_next("renew it where it was made, or remove its files and issue a new one")
+            Failure::refused(format!("{} has {what}, which a renewal cannot keep", path.display())).with_next(
+                "renew it with the tool that issued it, or remove its files and issue a new certificate",
+            )
         })
     }
 
@@ -164,15 +166,16 @@ fn attribute_value(oid: &[u64], text: &str) -> Result<DnValue, rcgen::Error> {
 
 #[derive(Debug, Args)]
 pub(super) struct Set {
-    /// Where the files are
+    /// Directory that contains the CA and the certificates
     directory: PathBuf,
-    /// The names and IP addresses at which clients reach the masters, by commas; loopback is always among them
+    /// Comma-separated host names and IP addresses that clients use to connect to the masters. Loopback addresses are always
+    /// included
     #[arg(long, value_name = "LIST", value_delimiter = ',', value_parser = host)]
     hosts: Vec<String>,
-    /// For how long a certificate is valid; the authority is for ten years
+    /// Number of days for which a certificate is valid. The CA is always valid for ten years
     #[arg(long, value_name = "NUMBER", default_value_t = 365, value_parser = clap::value_parser!(u16).range(1..=CA_DAYS.into()))]
     days: u16,
-    /// The setting tls.domain of the cluster [default: quorate]
+    /// The cluster's `tls.domain` setting [default: quorate]
     #[arg(long, value_name = "NAME", value_parser = host)]
     domain: Option<String>,
 }
@@ -201,7 +204,7 @@ fn name(text: &str) -> Result<String, String> {
 
 impl From<rcgen::Error> for Failure {
     fn from(error: rcgen::Error) -> Self {
-        Self::refused(format!("the certificate cannot be made: {error}"))
+        Self::refused(format!("the certificate cannot be created: {error}"))
     }
 }
 
@@ -271,7 +274,8 @@ impl Set {
                 return Ok(self.holder(name, Kind::User));
             }
             (Err(error), None) => {
-                return Err(Failure::refused(error.to_string()).with_next("say whose it is, with --for"));
+                return Err(Failure::refused(error.to_string())
+                    .with_next("specify the kind of certificate with --for"));
             }
         };
 
@@ -281,10 +285,12 @@ impl Set {
         let kind = given.into_iter().chain([Kind::Master, Kind::Executor]).find(is_of).unwrap_or(Kind::User);
         if given.is_some_and(|given| given != kind) {
             let message = format!(
-                "{} is a certificate of another kind than --for says, and a renewal keeps that",
+                "the kind of {} does not match --for, and a renewal cannot change the kind",
                 path.display()
             );
-            return Err(Failure::usage(message).with_next("leave --for out, or remove its files first"));
+            return Err(
+                Failure::usage(message).with_next("omit --for, or remove the certificate's files first")
+            );
         }
 
         // The first host of a new certificate marks its kind. It replaces the old mark only if `--domain` is given.
@@ -320,7 +326,7 @@ impl Set {
         let [key, all] = self.files(CA).map(|path| {
             fs::read_to_string(&path).map_err(|error| {
                 Failure::refused(format!("{} cannot be read: {error}", path.display()))
-                    .with_next("name the directory of `quorate certs create`")
+                    .with_next("specify the directory that `quorate certs create` wrote")
             })
         });
         let key = KeyPair::from_pem(&key?)?;
@@ -330,7 +336,7 @@ impl Set {
         let has_key = |der: &Vec<u8>| der.windows(public.len()).any(|part| part == public);
         let own = certificates::all_in(all.as_bytes()).into_iter().find(has_key).ok_or_else(|| {
             Failure::refused(format!(
-                "ca-key.pem in {} is the key of no certificate in ca.pem",
+                "ca-key.pem in {} does not match any certificate in ca.pem",
                 self.directory.display()
             ))
         })?;
@@ -382,7 +388,7 @@ impl CertsCommand {
                 };
                 if holder.kind != Kind::Master && !set.hosts.is_empty() {
                     return Err(Failure::usage(
-                        "--hosts is given: only the certificate of a master has hosts, with --for master",
+                        "--hosts applies only to the certificate of a master: add --for master",
                     ));
                 }
                 if !renew {
@@ -403,7 +409,7 @@ fn refuse_existing(files: &[PathBuf]) -> Result<(), Failure> {
     let Some(existing) = files.iter().find(|file| file.symlink_metadata().is_ok()) else { return Ok(()) };
     Err(Failure::refused(format!("{} exists already, and nothing was written", existing.display()))
         .with_next(
-            "`quorate certs issue --renew` replaces one certificate; a new authority needs a new directory",
+            "use `quorate certs issue --renew` to replace one certificate, or a new directory to create a new CA",
         ))
 }
 

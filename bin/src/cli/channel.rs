@@ -10,20 +10,20 @@ use quorate_proto::{message, v2};
 use serde_json::{Value, json};
 
 const EXAMPLES: &str = "\
-The masters spread the channels evenly over the writers that have joined.
+The masters distribute the channels evenly across the registered writers.
 
 Examples:
-  See the owners of a collection's channels:
+  Show which writer owns each channel of a collection:
     quorate channel list photos";
 
-/// What can be asked about channels.
+/// The subcommands of `quorate channel`.
 #[derive(Debug, Subcommand)]
 #[command(after_help = EXAMPLES)]
 pub(super) enum ChannelCommand {
-    /// List channels, each with its owner and the tick up to which that has read
+    /// List channels, with the writer that owns each channel and the last tick that the writer has read
     #[command(after_help = EXAMPLES)]
     List {
-        /// Only those of this collection
+        /// List only the channels of this collection
         collection: Option<String>,
     },
 }

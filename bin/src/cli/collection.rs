@@ -22,63 +22,64 @@ use serde_json::{Value, json};
 
 pub(super) const EXAMPLES: &str = "\
 Examples:
-  Create a collection with a key, a text and a vector:
+  Create a collection with a primary key, a string and a vector:
     quorate collection create photos --field id:int64:key --field title:string:200 --field vector:float_vector:128
-  See all collections, and one with its fields:
+  List all collections, and show the fields of one collection:
     quorate collection list
     quorate collection show photos
-  See how full its segments are:
+  Show how full the collection's segments are:
     quorate segment list photos
-  Divide it, and have what is written flushed soon:
+  Create a partition:
     quorate partition create photos y2026
+  Seal the collection's segments, so that they are flushed before they are full:
     quorate segment seal photos
-  Have two query nodes hold each flushed segment, and see which:
+  Load each flushed segment on two query nodes, and show which nodes serve it:
     quorate collection load photos --replicas 2
     quorate collection routes photos
-  Drop it, with all its segments:
+  Drop the collection and all its segments:
     quorate collection drop photos";
 
-/// What can be done with collections.
+/// The subcommands of `quorate collection`.
 #[derive(Debug, Subcommand)]
 #[command(after_help = EXAMPLES)]
 pub(super) enum CollectionCommand {
-    /// Create a collection of rows with these fields
+    /// Create a collection with the specified fields
     #[command(after_help = EXAMPLES)]
     Create(CreateArgs),
     /// List all collections
     #[command(after_help = EXAMPLES)]
     List,
-    /// Show a collection, its fields, and how many segments and rows it has
+    /// Show a collection's fields, and its segment and row counts
     #[command(after_help = EXAMPLES)]
     Show {
-        /// Its name
+        /// Name of the collection
         name: String,
     },
-    /// Show the sums over a collection's segments
+    /// Show a collection's row counts, segment counts by state, and load progress
     #[command(after_help = EXAMPLES)]
     Statistics(StatisticsArgs),
-    /// Have query nodes hold a collection's flushed segments, or change the number of replicas
+    /// Load a collection's flushed segments on query nodes, or change the number of replicas
     #[command(after_help = EXAMPLES)]
     Load(LoadArgs),
-    /// Have the query nodes release a collection's segments
+    /// Unload a collection's segments from the query nodes
     #[command(after_help = EXAMPLES)]
     Release {
-        /// Its name
+        /// Name of the collection
         name: String,
     },
-    /// Show who serves each segment of a loaded collection
+    /// Show which processes serve each segment of a loaded collection
     #[command(after_help = EXAMPLES)]
     Routes {
-        /// Its name
+        /// Name of the collection
         name: String,
     },
-    /// Drop a collection, with all its segments
+    /// Drop a collection and all its segments
     #[command(after_help = EXAMPLES)]
     Drop {
-        /// Its name
+        /// Name of the collection
         name: String,
     },
-    /// Print each collection and partition that is created or dropped, as it comes
+    /// Print an event each time a collection or partition is created or dropped
     #[command(after_help = EXAMPLES)]
     Watch(WatchArgs),
 }
@@ -86,18 +87,19 @@ pub(super) enum CollectionCommand {
 /// A new collection.
 #[derive(Debug, Args)]
 pub(super) struct CreateArgs {
-    /// Its name: letters, digits and "_"
+    /// Name of the collection, consisting of letters, digits and underscores
     name: String,
-    /// A field as NAME:TYPE, with the size of a string or vector, and `:key` for the primary key; one for each field
+    /// Field definition as NAME:TYPE. Append `:SIZE` for a string or vector, and `:key` for the primary key. Repeat for each
+    /// field
     #[arg(long = "field", value_name = "FIELD", required = true, value_parser = parse_field)]
     fields: Vec<pb::Field>,
-    /// What it is for
+    /// Description of the collection
     #[arg(long, value_name = "TEXT", default_value_t)]
     description: String,
-    /// Over how many channels its rows are spread [default: 1]
+    /// Number of channels (shards) across which the rows are distributed [default: 1]
     #[arg(long, value_name = "COUNT", default_value_t, hide_default_value = true)]
     channels: u32,
-    /// The size at which a segment is full, in MiB [default: 512]
+    /// Size at which a segment is full, in MiB [default: 512]
     #[arg(long, value_name = "MIB", default_value_t, hide_default_value = true)]
     segment_mib: u64,
 }

@@ -18,26 +18,25 @@ use std::time::Duration;
 
 const EXAMPLES: &str = "\
 Examples:
-  See whether anything is wrong:
+  Check the cluster for problems:
     quorate doctor
-
-  From cron, which then sends mail only if there is:
+  Print output only if there is a problem, for example in a cron job:
     quorate doctor --quiet
 
 Exit codes:
-  0  nothing was found
-  1  something was found
-  2  wrong use
-  3  no master answers";
+  0  No problems were found
+  1  At least one problem was found
+  2  Invalid usage
+  3  No master responded";
 
 /// Looks at the masters and at what they run.
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct DoctorArgs {
-    /// Print nothing if all was looked at, and nothing was found
+    /// Print nothing if all checks ran and found no problems
     #[arg(long, short)]
     quiet: bool,
-    /// How old the last backup may be [default: 192h, which are 8 days]
+    /// Report a problem if the last backup is older than this [default: 192h (8 days)]
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     backup_within: Option<Duration>,
 }

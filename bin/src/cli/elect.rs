@@ -24,14 +24,17 @@ use std::{
 use tokio::time::{Instant, sleep, timeout_at};
 
 const EXAMPLES: &str = "\
-The command gets QUORATE_LEADER_KEY, and QUORATE_LEADER_TOKEN, which is higher in each later reign. When the lead is about to be lost, \
-it gets SIGTERM; before another can lead it is killed with all its children, even if this process is stopped. It is started again in the \
-next reign. When it ends by itself, or at Ctrl-C, the lead is given up. It does not read stdin.
+The command receives the environment variables QUORATE_LEADER_KEY and QUORATE_LEADER_TOKEN. The token increases with each \
+leadership term, so you can use it as a fencing token. The command cannot read stdin.
+
+The command receives SIGTERM when leadership is about to be lost. It is killed with all its child processes before another \
+candidate can become the leader, even if `quorate elect` itself is suspended. If this candidate is elected again, the command is \
+restarted. The candidate resigns when the command exits on its own, or when you press Ctrl-C.
 
 Examples:
-  Run one scheduler at a time, on Quorate or on an etcd:
+  Run only one instance of a scheduler at a time, using a Quorate or etcd cluster:
     quorate elect --endpoints 10.0.0.1:2379 --name scheduler -- ./scheduler
-  See who leads, and make it step down:
+  Show the current leader, and then force it to step down:
     quorate elect --name scheduler --show
     quorate elect --name scheduler --reset";
 
@@ -39,34 +42,36 @@ Examples:
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct ElectArgs {
-    /// The name of the election; its key is NAME/members/leader
+    /// Name of the election. The leader is recorded in the key NAME/members/leader
     #[arg(long, value_parser = clap::builder::NonEmptyStringValueParser::new())]
     name: String,
-    /// What others are told about this member [default: HOST:PID]
+    /// Name of this candidate, which is published while it is the leader [default: HOST:PID]
     #[arg(long, value_name = "TEXT")]
     member: Option<String>,
-    /// Where others reach it
+    /// Address of this candidate, which is published while it is the leader
     #[arg(long, value_name = "ADDRESS", default_value = "", hide_default_value = true)]
     advertise: String,
-    /// How long the others wait after this process has died
+    /// Time to live of the leader's lease. If this process dies, another candidate can take over within this time
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = lease::parse_seconds)]
     ttl: i64,
-    /// The time between SIGTERM and the end of the lease, half of the ttl at most [default: a fifth]
+    /// How long before the lease expires the command receives SIGTERM. The maximum is half of --ttl [default: one fifth of --ttl]
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     grace: Option<Duration>,
-    /// No other process runs as this member: take over from a dead one at once
+    /// After a crash and restart, take over without waiting for this candidate's old lease to expire. Safe only if no other
+    /// running process uses the same --member
     #[arg(long, requires = "member")]
     reclaim: bool,
-    /// Only print who leads
+    /// Print the current leader and exit
     #[arg(long, conflicts_with_all = ["command", "reset"])]
     show: bool,
-    /// Only make the present leader step down
+    /// Force the current leader to step down, and exit
     #[arg(long, conflicts_with = "command")]
     reset: bool,
-    /// If the command fails, end with its exit code instead of 1; after a signal, with 128 plus its number
+    /// If the command fails, exit with its exit code instead of 1. If a signal kills the command, exit with 128 plus the signal
+    /// number
     #[arg(long, conflicts_with_all = ["show", "reset"])]
     child_exit_code: bool,
-    /// What to run while it leads
+    /// Command to run while this candidate is the leader
     #[arg(last = true, value_name = "COMMAND", required_unless_present_any = ["show", "reset"])]
     command: Vec<OsString>,
 }
@@ -81,11 +86,11 @@ impl From<Error> for Failure {
 
         match error {
             Error::Config(_) | Error::MarshalMember(_) => Self::usage(message),
-            Error::GetLeader(why) if is_denied(&why) => {
-                Self::refused(message).with_next("check --user, and its right to the key")
-            }
-            Error::GetLeader(_) | Error::ResetLeader(_) => Self::unreachable(message)
-                .with_next("check that --endpoints names the client addresses of a cluster with a majority"),
+            Error::GetLeader(why) if is_denied(&why) => Self::refused(message)
+                .with_next("check --user, and that the user has permission to access the election's key"),
+            Error::GetLeader(_) | Error::ResetLeader(_) => Self::unreachable(message).with_next(
+                "check that --endpoints lists the client addresses of a cluster that has a quorum",
+            ),
             _ => Self::refused(message),
         }
     }

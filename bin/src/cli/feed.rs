@@ -15,10 +15,11 @@ use serde_json::Value;
 /// Where a watch begins and ends.
 #[derive(Debug, Args)]
 pub(super) struct WatchArgs {
-    /// Begin after this position, which is the first word of each line; 0 = with the oldest that is kept [default: now]
+    /// Start after this position, or at the oldest retained event if it is 0. Each output line begins with its position [default:
+    /// only new events]
     #[arg(long, value_name = "POSITION")]
     after: Option<u64>,
-    /// End when at least so many lines are printed [default: at Ctrl-C]
+    /// Exit after printing at least this many lines [default: run until you press Ctrl-C]
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(1..))]
     count: Option<u64>,
 }

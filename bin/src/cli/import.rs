@@ -21,49 +21,51 @@ use serde_json::json;
 use std::path::PathBuf;
 
 const EXAMPLES: &str = "\
-The cluster must have no keys and no leases, and nobody else may write to it meanwhile.
-An import that was interrupted goes on when it is run again.
+The destination cluster must have no keys or leases, and no other client may write to it during the import. To resume an \
+interrupted import, run the same command again.
 
 Examples:
-  Copy an etcd that nobody writes to:
+  Copy an etcd cluster that is not receiving writes:
     quorate import etcd --from 10.0.0.1:2379
-  Copy one that is in use, and follow it; stop its writers, then press Ctrl-C:
+  Copy a live etcd cluster and follow its changes. To finish, stop its writers and press Ctrl-C:
     quorate import etcd --from 10.0.0.1:2379,10.0.0.2:2379 --follow";
 
 /// Where keys come from.
 #[derive(Debug, Subcommand)]
 #[command(after_help = EXAMPLES)]
 pub(super) enum ImportCommand {
-    /// Copy the keys of a running etcd with their revisions, and its leases, users and roles
+    /// Copy the keys, revisions, leases, users and roles of a running etcd cluster
     #[command(after_help = EXAMPLES)]
     Etcd(EtcdArgs),
-    /// Print the settings that stand for the configuration of a node of su225/raft
-    #[command(after_help = "Example:\n    quorate import node node-1.json > quorate.toml")]
+    /// Convert the configuration file of an su225/raft node, and print the equivalent Quorate settings
+    #[command(
+        after_help = "Examples:\n  Convert the configuration of one node:\n    quorate import node node-1.json > quorate.toml"
+    )]
     Node(super::import_node::NodeArgs),
 }
 
 /// Which etcd.
 #[derive(Debug, Args)]
 pub(super) struct EtcdArgs {
-    /// Its client addresses, by commas
+    /// Comma-separated client addresses of the source etcd cluster
     #[arg(long, value_name = "LIST")]
     from: String,
-    /// Go on copying its changes until Ctrl-C, then finish
+    /// Keep copying changes until you press Ctrl-C, and then finish the import
     #[arg(long)]
     follow: bool,
-    /// Leave its users and roles out
+    /// Do not copy users and roles
     #[arg(long)]
     without_users: bool,
-    /// Use TLS to the etcd, and trust the authorities in this file
+    /// Connect to the source over TLS, and verify it with the CA certificates in this file
     #[arg(long, value_name = "FILE")]
     from_cacert: Option<PathBuf>,
-    /// Show it this certificate
+    /// Client certificate to present to the source
     #[arg(long, value_name = "FILE")]
     from_cert: Option<PathBuf>,
-    /// The private key of that
+    /// Private key for --from-cert
     #[arg(long, value_name = "FILE")]
     from_key: Option<PathBuf>,
-    /// Log in there as this user; the password is asked for, or is in QUORATE_FROM_PASSWORD
+    /// Authenticate to the source as this user. The password is read from QUORATE_FROM_PASSWORD, or from a prompt
     #[arg(long, value_name = "NAME")]
     from_user: Option<String>,
 }
@@ -86,7 +88,7 @@ impl EtcdArgs {
             credentials: tls.into(),
             user,
             patience: IMPORT_PATIENCE,
-            on_outage: |error| output::note(&format!("the etcd is asked again until it answers: {error}")),
+            on_outage: |error| output::note(&format!("retrying until the source etcd responds: {error}")),
         })
     }
 }
@@ -95,7 +97,7 @@ impl From<ImportError> for Failure {
     fn from(error: ImportError) -> Self {
         match error {
             ImportError::Unreadable(error) => Self::from(error).with_next(
-                "check that --from names the client addresses of an etcd, and the other flags that begin with --from",
+                "check that --from lists the client addresses of an etcd cluster, and check the other --from-* flags",
             ),
             ImportError::Client(error) => error.into(),
             ImportError::HasLeases(_) | ImportError::NotResumable(_) | ImportError::CompactedTooOften | ImportError::Backup(_) | ImportError::CountsDiffer { .. } => Self::refused(error.to_string()),
@@ -132,7 +134,7 @@ impl ImportCommand {
         let newest = import.source_revision().await?;
         if newest > revision {
             output::note(&format!(
-                "the etcd is at revision {newest} by now: what came after {revision} is not copied"
+                "the source etcd is now at revision {newest}: changes after revision {revision} were not copied"
             ));
         }
 
@@ -154,6 +156,6 @@ fn unfinished(error: ImportError) -> Failure {
         }
         error @ ImportError::NotResumable(_) => error.into(),
         error => Failure::from(error)
-            .with_next("the cluster has only a part of the keys: run this command again, and it goes on"),
+            .with_next("only some of the keys were imported: run this command again to resume"),
     }
 }

@@ -19,9 +19,9 @@ const FILE_BYTES: u64 = 1024 * 1024;
 /// Which node.
 #[derive(Debug, Args)]
 pub(super) struct NodeArgs {
-    /// Its JSON file, as for --config-file
+    /// The node's JSON configuration file, which su225/raft reads with --config-file
     file: PathBuf,
-    /// The list of its cluster's nodes [default: its cluster_config_path]
+    /// File that lists the nodes of the cluster [default: the `cluster_config_path` in the configuration file]
     #[arg(long, value_name = "FILE")]
     cluster: Option<PathBuf>,
 }

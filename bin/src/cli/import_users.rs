@@ -27,7 +27,7 @@ pub(super) async fn copy(import: &Import, target: &Client) -> Result<(), Failure
     add_missing(target, changes).await.map_err(refused)?;
 
     output::note(&format!(
-        "{users} users and their roles are copied: `quorate auth enable` makes them count"
+        "{users} users and their roles are copied: run `quorate auth enable` to enable access control"
     ));
     Ok(())
 }
@@ -51,7 +51,7 @@ async fn add_missing(target: &Client, changes: Vec<Change>) -> Result<(), Client
 fn refused(error: ClientError) -> Failure {
     match error {
         ClientError::Refused { code: RefusalCode::Denied, message } => {
-            not_copied(format!("that needs root on both sides: {message}"))
+            not_copied(format!("this requires the root role on both clusters: {message}"))
         }
         ClientError::Refused { ref message, .. } if !error.retryable() => not_copied(message),
         error => error.into(),
@@ -60,5 +60,5 @@ fn refused(error: ClientError) -> Failure {
 
 fn not_copied(why: impl Display) -> Failure {
     Failure::refused(format!("not all users and roles are copied: {why}"))
-        .with_next("mend that, or add --without-users; then run this command again, and it goes on")
+        .with_next("fix the error or add --without-users, and then run this command again to resume")
 }

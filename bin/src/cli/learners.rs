@@ -31,8 +31,8 @@ pub(super) async fn wait(shared: &Shared, ids: &[u64]) -> Result<(), Failure> {
                 Err(error) => error.to_string(),
             };
             if Instant::now() >= deadline {
-                return Err(Failure::refused(format!("master {id} is not ready for a vote: {why}"))
-                    .with_next("look at its log, or give a longer --timeout"));
+                return Err(Failure::refused(format!("master {id} is not ready to be promoted: {why}"))
+                    .with_next("check the master's log, or pass a longer --timeout"));
             }
             sleep(POLL).await;
         }
@@ -60,7 +60,7 @@ pub(super) async fn require_usable(shared: &Shared, ids: &[u64]) -> Result<(), F
             && ids.contains(id)
             && matches!(timeout(CONNECT, TcpStream::connect(client_address)).await, Ok(Ok(_)))
         {
-            return Err(Failure::refused(format!("no client could use master {id} at {client_address}: {error}")).with_next("if its certificate lacks that host, install one from `quorate certs issue certs master --renew --hosts LIST`; --force promotes it as it is"));
+            return Err(Failure::refused(format!("no client could use master {id} at {client_address}: {error}")).with_next("if the master's certificate is not valid for that host, install one from `quorate certs issue certs master --renew --hosts LIST`; to promote the master anyway, pass --force"));
         }
     }
     Ok(())

@@ -20,35 +20,37 @@ use tokio::time::Instant;
 
 const EXAMPLES: &str = "\
 Examples:
-  Announce a service for as long as the last command runs:
+  Register a service under a key that is deleted within 10 seconds after keep-alive stops:
     lease=$(quorate lease grant 10s)
     quorate kv put services/web 10.0.0.7 --lease $lease
     quorate lease keep-alive $lease";
 
-/// What can be done with leases.
+/// The subcommands of `quorate lease`.
 #[derive(Debug, Subcommand)]
 #[command(after_help = EXAMPLES)]
 pub(super) enum LeaseCommand {
-    /// Make a lease, and print its id
+    /// Create a lease, and print its ID
+    #[command(after_help = EXAMPLES)]
     Grant {
-        /// Its time to live, such as 30s; 2s at least
+        /// Time to live, such as 30s. The minimum is 2s
         #[arg(value_parser = parse_seconds)]
         ttl: i64,
     },
-    /// Renew a lease again and again, until Ctrl-C
+    /// Keep renewing a lease until you press Ctrl-C
+    #[command(after_help = EXAMPLES)]
     KeepAlive(Which),
-    /// End a lease, and delete its keys
+    /// Revoke a lease, and delete the keys attached to it
     Revoke(Which),
-    /// Show the remaining time and the keys of a lease
+    /// Show a lease's remaining time and attached keys
     Show(Which),
-    /// List the ids of all leases
+    /// List the IDs of all leases
     List,
 }
 
 /// One lease.
 #[derive(Debug, Args)]
 pub(super) struct Which {
-    /// Its id, in hexadecimal
+    /// Lease ID in hexadecimal
     #[arg(value_parser = parse_lease_id)]
     id: i64,
 }

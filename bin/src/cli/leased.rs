@@ -117,7 +117,7 @@ impl Leased<'_> {
         let is_killed = deadline <= time();
         if is_killed && grace_end == Some(deadline) {
             let note = format!(
-                "warning: {program} was killed {:?} after SIGTERM; --grace gives it longer",
+                "warning: {program} was killed {:?} after SIGTERM; use --grace to allow more time",
                 self.grace
             );
             output::stderr::note(&output::harmless(&note));

@@ -16,33 +16,33 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 const EXAMPLES: &str = "\
-A cluster is at the newest feature level that the programs of all its masters know. Upgrade the masters one by one, in any order; when the last \
-one runs the newer version, the level rises by itself. Until then each of them may go back.
+A cluster runs at the highest feature level that the binaries of all its masters support. Upgrade the masters one at a time, in any \
+order. The level rises automatically after the last master is upgraded. Until then, you can downgrade any master.
 
 Examples:
-  See the level, and what each master's program knows and its data needs:
+  Show the cluster's level, and the levels that each master's binary supports and its data requires:
     quorate level show
-  Keep it, before an upgrade that is to be tried first:
-    quorate level hold 1
-  Go back, after it has risen; then replace the programs one by one:
-    quorate level hold 1
-  Let it rise again:
+  Hold the cluster at level 10 before an upgrade, so that you can still downgrade:
+    quorate level hold 10
+  Lower the level from 10 to 9, before you downgrade the binaries one at a time:
+    quorate level hold 9
+  Remove the hold, so that the level can rise:
     quorate level release";
 
 /// How often to check whether the masters have followed.
 const POLL: Duration = Duration::from_millis(200);
 
-/// What can be asked about the feature level.
+/// The subcommands of `quorate level`.
 #[derive(Debug, Subcommand)]
 #[command(after_help = EXAMPLES)]
 pub(super) enum LevelCommand {
-    /// Show the level, and what each master's program knows and its data needs
+    /// Show the cluster's feature level, and the levels that each master's binary supports and its data requires
     #[command(after_help = EXAMPLES)]
     Show,
-    /// Keep the cluster at this level or below, and wait, up to --timeout, until every master's data needs no more
+    /// Limit the cluster to a feature level, and wait up to --timeout until every master's data is compatible with that level
     #[command(after_help = EXAMPLES)]
     Hold(Level),
-    /// Let the level rise as far as the programs of all masters can
+    /// Remove the hold, so that the level rises to the highest level that all masters support
     #[command(after_help = EXAMPLES)]
     Release,
 }
@@ -50,7 +50,7 @@ pub(super) enum LevelCommand {
 /// A level.
 #[derive(Debug, Args)]
 pub(super) struct Level {
-    /// The feature level
+    /// Highest feature level that the cluster may use
     #[arg(value_name = "LEVEL", value_parser = clap::value_parser!(u32).range(1..))]
     level: u32,
 }
@@ -86,13 +86,13 @@ async fn wait_until_followed(cluster: &Client, shared: &Shared, level: u32) -> R
                     Some(behind) => behind,
                 }
             }
-            Err(error) => format!("nobody says who the masters are ({error})"),
+            Err(error) => format!("the member list is unavailable ({error})"),
         };
 
         if Instant::now() >= until {
             return Err(Failure::refused(format!("the cluster is held at level {level}, but {behind}"))
                 .with_next(
-                    "give it time or mend it, and run the same command again, before any program is replaced",
+                    "wait for the master or repair it, and run this command again before you replace any binary",
                 ));
         }
         sleep(POLL).await;

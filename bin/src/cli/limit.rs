@@ -13,14 +13,15 @@ use quorate_proto::v1 as pb;
 use serde_json::{Value, json};
 
 const EXAMPLES: &str = "\
-0 = no limit. Each master counts for itself, but for sessions and executors. The role root has only limits that name its user.
+A value of 0 means unlimited. Session and executor limits are cluster-wide, and each master enforces the other limits independently. \
+Users with the root role are subject only to connection limits and to limits set with user=NAME.
 
 Examples:
-  Slow down every user who asks for more:
+  Set the default limits for every user:
     quorate limit set users --requests 2000 --bytes 16MiB --watches 1000
-  Give one of them more:
+  Give the user web a higher request rate:
     quorate limit set user=web --requests 10000
-  Keep one machine from taking all connections:
+  Limit the number of connections from each client IP address:
     quorate limit set addresses --connections 500";
 
 const NAMES: [&str; 7] = ["requests", "bytes", "watches", "sessions", "executors", "connections", "memory"];
@@ -31,13 +32,13 @@ pub(super) enum LimitCommand {
     /// Show all limits
     #[command(after_help = EXAMPLES)]
     Show,
-    /// Change some limits, and keep the others
+    /// Set the specified limits, and leave the others unchanged
     #[command(after_help = EXAMPLES)]
     Set(SetArgs),
-    /// Remove limits; one user then has those of all users again
+    /// Remove limits. A user whose own limits are removed gets the default limits for all users
     #[command(after_help = EXAMPLES)]
     Clear {
-        /// users, addresses, or user=NAME
+        /// Scope of the limits: `users` for every user, `addresses` for every client IP address, or `user=NAME` for one user
         #[arg(value_parser = whose)]
         whose: Of,
     },
@@ -46,28 +47,28 @@ pub(super) enum LimitCommand {
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("limits").args(NAMES).required(true).multiple(true))]
 pub(super) struct SetArgs {
-    /// users, addresses, or user=NAME
+    /// Scope of the limits: `users` for every user, `addresses` for every client IP address, or `user=NAME` for one user
     #[arg(value_parser = whose)]
     whose: Of,
-    /// Requests in a second
+    /// Maximum requests per second
     #[arg(long, value_name = "NUMBER")]
     requests: Option<u64>,
-    /// Bytes of requests and answers in a second
+    /// Maximum request and response bytes per second
     #[arg(long, value_name = "SIZE", value_parser = |text: &str| size(text, 1024))]
     bytes: Option<u64>,
-    /// Watches of keys
+    /// Maximum number of key watches
     #[arg(long, value_name = "NUMBER")]
     watches: Option<u64>,
-    /// Open sessions
+    /// Maximum number of open sessions
     #[arg(long, value_name = "NUMBER")]
     sessions: Option<u64>,
-    /// Registered executors
+    /// Maximum number of registered executors
     #[arg(long, value_name = "NUMBER")]
     executors: Option<u64>,
-    /// Open connections; only for addresses
+    /// Maximum number of open connections. Applies only to `addresses`
     #[arg(long, value_name = "NUMBER")]
     connections: Option<u64>,
-    /// Unfinished requests and unread answers; 0 = 256MiB
+    /// Maximum memory for pending requests and unread responses. 0 selects the default of 256MiB
     #[arg(long, value_name = "SIZE", value_parser = |text: &str| size(text, CLIENTS_MEMORY.1 as u64))]
     memory: Option<u64>,
 }
@@ -75,7 +76,7 @@ pub(super) struct SetArgs {
 fn size(text: &str, least: u64) -> Result<u64, String> {
     match if text.trim() == "0" { 0 } else { parse_size(text)? } {
         bytes if (1..least).contains(&bytes) => {
-            Err(format!("hardly a request would pass: it must be at least {least} bytes, or 0"))
+            Err(format!("this limit is too low for most requests: it must be at least {least} bytes, or 0"))
         }
         bytes => Ok(bytes),
     }

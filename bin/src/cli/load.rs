@@ -17,15 +17,15 @@ use tokio::time::sleep;
 /// A collection to load.
 #[derive(Debug, Args)]
 pub(super) struct LoadArgs {
-    /// Its name
+    /// Name of the collection
     name: String,
-    /// How many query nodes hold each segment
+    /// Number of query nodes that hold a replica of each segment
     #[arg(long, value_name = "COUNT", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=i64::from(REPLICAS.0)))]
     replicas: u32,
     /// Use only the query nodes of this tenant
     #[arg(long, value_name = "NAME", default_value_t, hide_default_value = true)]
     tenant: String,
-    /// Wait so long for all flushed segments to be served, and fail if they are not
+    /// Wait up to this long for query nodes to serve all flushed segments, and fail on timeout
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     wait: Option<Duration>,
 }
@@ -33,12 +33,12 @@ pub(super) struct LoadArgs {
 /// A collection or partition whose sums are wanted.
 #[derive(Debug, Args)]
 pub(super) struct StatisticsArgs {
-    /// Its name
+    /// Name of the collection
     name: String,
-    /// Only those of this partition
+    /// Count only the segments of this partition
     #[arg(long, value_name = "NAME", default_value_t, hide_default_value = true)]
     partition: String,
-    /// Go on, and print them whenever they have changed
+    /// Keep running, and print the statistics each time they change
     #[arg(long)]
     follow: bool,
 }
@@ -65,7 +65,9 @@ impl LoadArgs {
                 Some(wait) if served < flushed && began.elapsed() >= wait => {
                     let failure =
                         Failure::refused(format!("collection {name} is still being loaded: {progress}"));
-                    return Err(failure.with_next("`quorate query-node list` shows whether they have room"));
+                    return Err(failure.with_next(
+                        "run `quorate query-node list` to check that the query nodes have enough free memory",
+                    ));
                 }
                 Some(_) if served < flushed => sleep(CATALOG_POLL).await,
                 Some(_) | None => break (description, progress),

@@ -41,62 +41,75 @@ const LOOK_PERIOD: Duration = Duration::from_secs(10);
 const LAST_LOOK: Duration = Duration::from_secs(2);
 
 const EXAMPLES: &str = "\
-The command gets QUORATE_LOCK_KEY, and QUORATE_LOCK_REVISION, which is higher for each later holder. At Ctrl-C, and when the lock is about \
-to be lost, it gets SIGTERM. All that it has started is killed before another can hold the lock, even if this process is stopped. It does \
-not read from the terminal.
+The command receives the environment variables QUORATE_LOCK_KEY and QUORATE_LOCK_REVISION. The revision increases with each \
+holder, so you can use it as a fencing token.
+
+The command receives SIGTERM when you press Ctrl-C, or when the lock is about to be lost. All of its processes are killed before \
+another client can acquire the lock, even if `quorate lock` itself is suspended. The command cannot read from the terminal.
 
 Examples:
-  Migrate on one machine at a time:
+  Run a migration on only one machine at a time:
     quorate lock migration -- ./migrate.sh
-  Lead until Ctrl-C, and see who leads:
+  Fail if the lock is not acquired within 30 seconds:
+    quorate lock migration --wait 30s -- ./migrate.sh";
+
+const ELECTION_EXAMPLES: &str = "\
+These elections are compatible with `etcdctl elect`. To run a command only on the leader, use `quorate elect`, which holds separate \
+elections with a different protocol.
+
+Examples:
+  Campaign for leadership, and remain the leader until you press Ctrl-C:
     quorate election campaign scheduler 10.0.0.7
+  Print the value that the current leader has published:
     quorate election leader scheduler";
 
 /// Takes a lock.
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct LockArgs {
-    /// Its name
+    /// Name of the lock
     name: OsString,
-    /// How long it stays taken after this process has died
+    /// Time to live of the lock's lease. If this process dies, the lock is released within this time
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = lease::parse_seconds)]
     ttl: i64,
-    /// Give up if the lock is not won in this time, a second at least [default: never]
+    /// Fail if the lock is not acquired within this time. The minimum is 1s [default: wait indefinitely]
     #[arg(long, value_name = "DURATION", value_parser = parse_wait)]
     wait: Option<Duration>,
-    /// The time between SIGTERM and SIGKILL, and for processes that outlive the command, as far as the lock lasts
+    /// Time between SIGTERM and SIGKILL, for the command and any processes that it leaves behind. They are killed sooner if the
+    /// lock expires
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = parse_duration, requires = "command")]
     grace: Duration,
-    /// If the command fails, end with its exit code instead of 1; after a signal, with 128 plus its number
+    /// If the command fails, exit with its exit code instead of 1. If a signal kills the command, exit with 128 plus the signal
+    /// number
     #[arg(long, requires = "command")]
     child_exit_code: bool,
-    /// What to run meanwhile; without it, it is held until Ctrl-C
+    /// Command to run while holding the lock. Without a command, the lock is held until you press Ctrl-C
     #[arg(last = true, value_name = "COMMAND")]
     command: Vec<OsString>,
 }
 
-/// What can be done with elections.
+/// The subcommands of `quorate election`.
 #[derive(Debug, Subcommand)]
-#[command(after_help = EXAMPLES)]
+#[command(after_help = ELECTION_EXAMPLES)]
 pub(super) enum ElectionCommand {
-    /// Wait to be the leader, and lead until Ctrl-C
+    /// Wait to be elected, and remain the leader until you press Ctrl-C
     Campaign {
-        /// The name of the election
+        /// Name of the election
         name: OsString,
-        /// What others are told about the leader
+        /// Value to publish while this process is the leader, such as its address
         value: OsString,
-        /// How long it leads after this process has died
+        /// Time to live of the leader's lease. If this process dies, it loses leadership within this time
         #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = lease::parse_seconds)]
         ttl: i64,
     },
-    /// Print the leader's value
+    /// Print the current leader's value
     Leader {
-        /// The name of the election
+        /// Name of the election
         name: OsString,
     },
-    /// Print the leader's value whenever it changes, until Ctrl-C
+    /// Print the leader's value each time it changes, until you press Ctrl-C
     Observe {
-        /// The name of the election
+        /// Name of the election
         name: OsString,
     },
 }
@@ -104,7 +117,7 @@ pub(super) enum ElectionCommand {
 fn parse_wait(text: &str) -> Result<Duration, String> {
     let wait = parse_duration(text)?;
     if wait < Duration::from_secs(1) {
-        return Err(format!("`{text}` may be too short even for a free lock: it must be at least 1s"));
+        return Err(format!("`{text}` may be too short to acquire even a free lock: it must be at least 1s"));
     }
     Ok(wait)
 }
@@ -168,7 +181,7 @@ impl LockArgs {
             return Ok(held);
         }
 
-        let mut message = format!("{} was not won within {wait:?}", output::word(self.name.as_bytes()));
+        let mut message = format!("{} was not acquired within {wait:?}", output::word(self.name.as_bytes()));
         if let Ok(Ok(Some(first))) = timeout(LAST_LOOK, first_key(cluster, &self.name)).await {
             message = format!("{message}: {} holds it", output::word(&first.key));
         }
@@ -218,7 +231,7 @@ async fn first_key(cluster: &Client, name: &OsStr) -> Result<Option<KeyValue>, C
 
 fn behind_stranger(name: &OsStr, first: &KeyValue) -> String {
     format!(
-        "the key {} is of no contender for {}, and all wait behind it: choose a name that has no keys below it",
+        "the key {} is not a contender for {}, but blocks all contenders: choose a name that is not a prefix of other keys",
         output::word(&first.key),
         output::word(name.as_bytes())
     )

@@ -17,80 +17,80 @@ const LIST_WITHIN: Duration = Duration::from_secs(2);
 
 const EXAMPLES: &str = "\
 Examples:
-  See the masters, what each does, and which of them leads:
+  List the masters, and show which one is the leader:
     quorate member list
-  Add a master; it gets the log, and has no vote yet:
+  Add master 4 as a learner, which replicates the log but does not vote:
     quorate member add 4 --peer 10.0.0.4:7702 --client 10.0.0.4:7701
-  Let it vote, once it has caught up:
+  Promote the learner to a voter after it has caught up:
     quorate member promote 4
-  Let it vote in place of master 2, which is taken out in the same change:
+  Promote master 4 and remove master 2 in one atomic change:
     quorate member promote 4 --instead-of 2
-  Take a master out, or several in one change:
+  Remove one master, or several masters in one atomic change:
     quorate member remove 2
     quorate member remove 4 5
-  Let another master lead, for example before this one is stopped:
+  Transfer leadership, for example before you stop the current leader:
     quorate member transfer-leader
-  Let masters 1 and 2 lead rather than 3, which is far away:
+  Make master 3 the leader only as a last resort, for example because it is in a remote region:
     quorate member set-priority 3 -1
-  Master 3 lost its disk: take its next directory for it, as a learner:
+  Let master 3 rejoin as a learner after it has lost its disk:
     quorate member replace 3";
 
-/// What can be asked about masters.
+/// The subcommands of `quorate member`.
 #[derive(Debug, Subcommand)]
 #[command(after_help = EXAMPLES)]
 pub(super) enum MemberCommand {
-    /// List the masters, what each does, and which of them leads
+    /// List the masters with their roles and addresses, and show which one is the leader
     #[command(after_help = EXAMPLES)]
     List {
-        /// As the master that is asked knows them; this needs no majority
+        /// Read one master's local member list, which may be out of date. This works without a quorum
         #[arg(long)]
         stale: bool,
     },
-    /// Add a master: it gets the log, and votes when it is promoted
+    /// Add a master as a learner, which replicates the log but does not vote until you promote it
     #[command(after_help = EXAMPLES)]
     Add(Place),
-    /// Let a learner vote that has caught up
+    /// Promote a learner to a voter after it has caught up with the leader
     #[command(after_help = EXAMPLES)]
     Promote {
         #[command(flatten)]
         which: Several,
-        /// Take these masters out in the same change, so that the number of voters stays as it is
+        /// Remove these masters in the same atomic change, for example to keep the number of voters constant
         #[arg(long, value_name = "ID", value_delimiter = ',')]
         instead_of: Vec<u64>,
-        /// Wait for it to start and to catch up, for as long as --timeout
+        /// Wait up to --timeout for the learner to start and catch up
         #[arg(long)]
         wait: bool,
-        /// Although its client address cannot be used from this machine
+        /// Promote the learner even if this machine cannot connect to its client address
         #[arg(long)]
         force: bool,
     },
-    /// Take a master's vote; it still gets the log
+    /// Demote a voter to a learner, which replicates the log but does not vote
     #[command(after_help = EXAMPLES)]
     Demote(Several),
-    /// Take a master out for good
+    /// Permanently remove a master from the cluster
     #[command(after_help = EXAMPLES)]
     Remove(Several),
-    /// Take the next data directory that comes under this id for the master's, as a learner
+    /// Let a master that lost its disk rejoin as a learner, with the same ID and an empty data directory
     #[command(after_help = EXAMPLES)]
     Replace(Which),
-    /// Let another master lead, and wait until it does
+    /// Transfer leadership to another master, and wait for the transfer to complete
     #[command(after_help = EXAMPLES)]
     TransferLeader {
-        /// Id of the master; default: the voter that has most of the log
+        /// ID of the new leader [default: the voter with the most up-to-date log]
         #[arg(value_name = "ID")]
         id: Option<u64>,
     },
-    /// Say which master leads rather than others: of those that are there, one with the highest priority
+    /// Set a master's leader priority. Leadership moves to the available voter with the highest priority
     #[command(after_help = EXAMPLES)]
     SetPriority {
-        /// Id of the master
+        /// ID of the master
         #[arg(value_name = "ID")]
         id: u64,
-        /// -100 to 100; all begin with 0. Below 0: it leads only if nobody else can
+        /// Priority from -100 to 100, initially 0. A master with a negative priority leads only as a last resort
         #[arg(value_name = "PRIORITY", allow_negative_numbers = true, value_parser = clap::value_parser!(i32).range(-100..=100))]
         priority: i32,
     },
-    /// Say where a master is reached from now on
+    /// Change a master's peer and client addresses
     #[command(after_help = EXAMPLES)]
     Update(Place),
 }
@@ -98,7 +98,7 @@ pub(super) enum MemberCommand {
 /// One master.
 #[derive(Debug, Args)]
 pub(super) struct Which {
-    /// Id of the master
+    /// ID of the master
     #[arg(value_name = "ID")]
     id: u64,
 }
@@ -106,7 +106,7 @@ pub(super) struct Which {
 /// One master, or several.
 #[derive(Debug, Args)]
 pub(super) struct Several {
-    /// Id of the master; of several, all change together or none does
+    /// IDs of one or more masters. Changes to several masters are applied atomically
     #[arg(value_name = "ID", required = true)]
     ids: Vec<u64>,
 }
@@ -120,13 +120,13 @@ impl Several {
 /// A master and where it is.
 #[derive(Debug, Args)]
 pub(super) struct Place {
-    /// Id of the master
+    /// ID of the master
     #[arg(value_name = "ID")]
     id: u64,
-    /// Where other masters reach it
+    /// Address that other masters use to connect to this master, as HOST:PORT
     #[arg(long, value_name = "ADDRESS", value_parser = listed_address)]
     peer: String,
-    /// Where clients reach it
+    /// Address that clients use to connect to this master, as HOST:PORT
     #[arg(long, value_name = "ADDRESS", value_parser = listed_address)]
     client: String,
 }
@@ -135,7 +135,9 @@ pub(super) struct Place {
 fn listed_address(text: &str) -> Result<String, String> {
     let address = parse_address(text, false)?;
     if names_no_machine(&address) {
-        return Err("that names no machine: write the address at which others reach this master".to_owned());
+        return Err(
+            "a wildcard address cannot be advertised: use the address that others connect to".to_owned()
+        );
     }
     Ok(address)
 }
@@ -144,7 +146,7 @@ impl Place {
     fn member(self) -> Result<pb::AddMember, Failure> {
         if self.peer == self.client {
             return Err(Failure::usage(format!(
-                "--peer and --client are both {}: each needs a port of its own",
+                "--peer and --client are both {}: use a different port for each",
                 self.peer
             )));
         }
@@ -161,7 +163,7 @@ impl MemberCommand {
             Self::Promote { which, instead_of, wait, force } => {
                 if let Some(id) = instead_of.iter().find(|id| which.ids.contains(id)) {
                     return Err(Failure::usage(format!(
-                        "--instead-of names {id}, which is to be promoted: name another one"
+                        "--instead-of names {id}, which is also being promoted: specify a different master to remove"
                     )));
                 }
                 if wait {
@@ -218,17 +220,17 @@ fn next(change: &Change, endpoints: &str, has_tls: bool) -> Option<String> {
 
     match change {
         Change::Add(member) if has_tls => Some(format!(
-            "give it a certificate with the host of {}, and {}",
+            "issue the master a certificate that is valid for the host in {}, and {}",
             member.client_address,
             begin(member.id)
         )),
         Change::Add(member) => Some(begin(member.id)),
         Change::Replace(id) => Some(begin(*id)),
-        Change::Remove(id) => {
-            Some(format!("stop master {id}, and destroy its data directory: the cluster hears it no more"))
-        }
+        Change::Remove(id) => Some(format!(
+            "stop master {id}, and delete its data directory: the cluster now rejects its messages"
+        )),
         Change::Update(member) => Some(format!(
-            "start master {} there, with its new addresses among the members of its settings",
+            "update the addresses of master {} in its `members` setting, and start it at the new addresses",
             member.id
         )),
         _ => None,

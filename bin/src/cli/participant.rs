@@ -18,61 +18,62 @@ use serde_json::{Value, json};
 use std::time::Duration;
 
 const EXAMPLES: &str = "\
-Proxies, writers and query nodes register themselves. Below the proxies' tick all rows are written; below the writers' tick all are read.
+Proxies, writers and query nodes register themselves as participants. A tick is a watermark timestamp. All rows with a timestamp \
+below the proxies' tick have been written to the row log, and all rows below the writers' tick have been read from it.
 
 Examples:
-  See both ticks, and whom they wait for:
+  Show both ticks, and the participants that they are waiting for:
     quorate tick show
-  Follow the proxies' tick:
+  Watch the proxies' tick:
     quorate tick watch
-  See who is registered, and remove one that holds up the others:
+  List the participants, and remove a participant that is delaying the ticks:
     quorate participant list
     quorate participant remove 17";
 
-/// What can be done with participants.
+/// The subcommands of `quorate participant`.
 #[derive(Debug, Subcommand)]
 #[command(after_help = EXAMPLES)]
 pub(super) enum ParticipantCommand {
-    /// List proxies, writers and query nodes with their ticks
+    /// List the proxies, writers and query nodes, with their latest ticks
     #[command(after_help = EXAMPLES)]
     List,
-    /// Show one of them
+    /// Show one participant
     #[command(after_help = EXAMPLES)]
     Show {
-        /// Its id
+        /// ID of the participant
         id: u64,
     },
-    /// Refuse its ticks, so that it is removed when its lease ends
+    /// Reject further ticks from a participant, so that it is removed when its lease expires
     #[command(after_help = EXAMPLES)]
     Remove {
-        /// Its id
+        /// ID of the participant
         id: u64,
     },
 }
 
-/// What can be asked about ticks.
+/// The subcommands of `quorate tick`.
 #[derive(Debug, Subcommand)]
 #[command(after_help = EXAMPLES)]
 pub(super) enum TickCommand {
-    /// Show the ticks of the proxies and of the writers, and the slowest of each
+    /// Show the proxies' tick and the writers' tick, and the slowest participant in each group
     #[command(after_help = EXAMPLES)]
     Show,
-    /// Print each tick of the proxies as it comes
+    /// Print the proxies' tick each time it advances
     #[command(after_help = EXAMPLES)]
     Watch {
-        /// Those of the writers instead
+        /// Watch the writers' tick instead
         #[arg(long)]
         writers: bool,
         #[command(flatten)]
         watch: WatchArgs,
     },
-    /// Show or change how often ticks are sent, and how long room in a segment lasts
+    /// Show or change the tick interval and the lifetime of segment reservations
     #[command(after_help = EXAMPLES)]
     Configure {
-        /// The time between the heartbeats of a proxy or a writer: 10ms to 1s; 50ms at first
+        /// Interval between the heartbeats of a proxy or writer, from 10ms to 1s. A new cluster uses 50ms
         #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
         interval: Option<Duration>,
-        /// How long a proxy may use the room that it was given: 500ms to 1m; 2s at first
+        /// How long a proxy may use a reservation in a segment, from 500ms to 1m. A new cluster uses 2s
         #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
         reservation: Option<Duration>,
     },
@@ -203,7 +204,7 @@ fn remark(of: &str, barrier: &v2::Barrier) -> Option<String> {
         Some(it) => Some(format!("no writer reports on channel {} of collection {}: the {of} are {lag} behind", it.channel, it.collection)),
         None => barrier.stuck.then(|| {
             let name = output::harmless(&barrier.slowest_name);
-            format!("the tick of the {of} is stuck, {lag} behind: mend {name}, or run `quorate participant remove {}`", barrier.slowest)
+            format!("the tick of the {of} is stuck, {lag} behind: repair {name}, or run `quorate participant remove {}`", barrier.slowest)
         }),
     }
 }

@@ -14,16 +14,16 @@ use quorate_core::{limits::IDS, types::Timestamp};
 use quorate_proto::v1 as pb;
 use serde_json::{Value, json};
 
-/// What can be done with partitions.
+/// The subcommands of `quorate partition`.
 #[derive(Debug, Subcommand)]
 #[command(after_help = EXAMPLES)]
 pub(super) enum PartitionCommand {
-    /// Create a partition, which has segments of its own
+    /// Create a partition, which is a named subset of a collection with its own segments
     #[command(after_help = EXAMPLES)]
     Create {
         /// Name of the collection
         collection: String,
-        /// Its name: letters, digits and "_"
+        /// Name of the partition, consisting of letters, digits and underscores
         name: String,
     },
     /// List the partitions of a collection
@@ -32,20 +32,20 @@ pub(super) enum PartitionCommand {
         /// Name of the collection
         collection: String,
     },
-    /// Show one partition, and how many segments and rows it has
+    /// Show a partition, and its segment and row counts
     #[command(after_help = EXAMPLES)]
     Show {
-        /// The name of the collection
+        /// Name of the collection
         collection: String,
-        /// Its name
+        /// Name of the partition
         name: String,
     },
-    /// Drop a partition, with all its segments
+    /// Drop a partition and all its segments
     #[command(after_help = EXAMPLES)]
     Drop {
         /// Name of the collection
         collection: String,
-        /// Its name
+        /// Name of the partition
         name: String,
     },
 }
@@ -109,22 +109,22 @@ fn print(partitions: Vec<pb::Partition>) -> Result<(), Failure> {
 }
 
 const ID_EXAMPLES: &str = "\
-An id is given only once, also after a crash, a recovery or a restore.
+IDs are never reused, even after a crash, a recovery or a restore.
 
 Examples:
-  Get one:
+  Allocate one ID:
     quorate id get
-  Get 1,000 in a row, and print the first:
+  Allocate 1,000 consecutive IDs, and print the first:
     quorate id get 1000";
 
-/// What can be done with ids.
+/// The subcommands of `quorate id`.
 #[derive(Debug, Subcommand)]
 #[command(after_help = ID_EXAMPLES)]
 pub(super) enum IdCommand {
-    /// Get ids in a row, and print the first
+    /// Allocate consecutive unique IDs, and print the first
     #[command(after_help = ID_EXAMPLES)]
     Get {
-        /// How many
+        /// Number of IDs to allocate
         #[arg(default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=i64::from(IDS)))]
         count: u32,
     },

@@ -18,35 +18,36 @@ use serde_json::{Value, json};
 
 const EXAMPLES: &str = "\
 Examples:
-  Let jobs with `project = \"reports\"` take eight processors at most, and only when no others wait:
+  Limit the jobs with `project = \"reports\"` to 8 CPUs and 16 GiB in total, and give them a low priority:
     quorate project set reports --quota cpu=8,memory=16GiB --priority -10
     quorate project list
-  Let waiting tasks of higher priority stop the project's running ones:
+  Let waiting tasks with a higher priority preempt the project's running tasks:
     quorate project set reports --preemptible";
 
-/// What can be done with projects.
+/// The subcommands of `quorate project`.
 #[derive(Debug, Subcommand)]
 #[command(after_help = EXAMPLES)]
 pub(super) enum ProjectCommand {
-    /// Create a project, or change it; a lower quota stops nothing that runs
+    /// Create or update a project. Lowering a quota does not stop running tasks
     #[command(after_help = EXAMPLES)]
     Set {
         /// Name of the project
         name: String,
-        /// The most that its tasks take together, of slots, cpu, memory and named resources; "" for no quota
+        /// Maximum total slots, cpu, memory and named resources for the project's tasks, such as cpu=8,memory=16GiB. Pass "" to
+        /// remove the quota
         #[arg(long, value_name = "LIST")]
         quota: Option<String>,
-        /// Tasks of higher ones are placed first; -100 to 100
+        /// Priority from -100 to 100. Tasks of projects with a higher priority are placed first
         #[arg(long, value_name = "NUMBER", allow_negative_numbers = true)]
         priority: Option<i32>,
-        /// Let waiting tasks of higher priority stop its tasks; --preemptible=false ends that
+        /// Let waiting tasks with a higher priority preempt this project's tasks. Pass --preemptible=false to disable preemption
         #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = parse_bool)]
         preemptible: Option<bool>,
     },
-    /// List the projects, and what they use
+    /// List the projects and their resource usage
     #[command(after_help = EXAMPLES)]
     List,
-    /// Delete a project whose jobs have ended
+    /// Delete a project. All of its jobs must have ended
     #[command(after_help = EXAMPLES)]
     Delete {
         /// Name of the project
@@ -90,7 +91,9 @@ impl ProjectCommand {
                     .await?;
                 let changed = change(shared, Change::SetPolicy(policy)).await;
                 changed.map_err(|it| {
-                    it.with_next("the project is set, but for --preemptible, which needs feature level 9")
+                    it.with_next(
+                        "the project was updated, except for --preemptible, which needs feature level 9",
+                    )
                 })
             }
             Self::Delete { name } => change(shared, Change::DeleteProject(name)).await,

@@ -17,53 +17,53 @@ use quorate_proto::{message, v1 as pb, v2};
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, time::Duration};
 
-/// What can be asked about segments.
+/// The subcommands of `quorate segment`.
 #[derive(Debug, Subcommand)]
 #[command(after_help = EXAMPLES)]
 pub(super) enum SegmentCommand {
-    /// List segments, and how full they are: `#` rows, `+` rows that may still come
+    /// List segments and show how full they are. In the bar, `#` marks written rows and `+` marks reserved rows
     #[command(after_help = EXAMPLES)]
     List {
-        /// Only those of this collection
+        /// List only the segments of this collection
         collection: Option<String>,
     },
-    /// Show what query nodes say of a collection's segments, and of its indexes
+    /// Show the segment and index statistics that query nodes report for a collection
     #[command(after_help = EXAMPLES)]
     Statistics {
-        /// Its name
+        /// Name of the collection
         collection: String,
     },
-    /// Give a collection's segments no more room, so that they are flushed soon
+    /// Close a collection's segments to new reservations, so that they are flushed before they are full
     #[command(after_help = EXAMPLES)]
     Seal {
-        /// Its name
+        /// Name of the collection
         collection: String,
-        /// Only those of this partition
+        /// Seal only the segments of this partition
         #[arg(long, value_name = "NAME", default_value_t)]
         partition: String,
-        /// Wait so long for their rows to be stored, and fail if they are not
+        /// Wait up to this long for the sealed segments to be flushed, and fail on timeout
         #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
         wait: Option<Duration>,
     },
-    /// Show one segment: its times, where it is stored, and which query nodes have it
+    /// Show a segment's state, timestamps and storage location, and the query nodes that hold it
     #[command(after_help = EXAMPLES)]
     Show {
-        /// Its id
+        /// ID of the segment
         id: u64,
     },
-    /// Delete a flushed segment with its rows
+    /// Delete a flushed segment and its rows
     #[command(after_help = EXAMPLES)]
     Delete {
-        /// Its id
+        /// ID of the segment
         id: u64,
     },
-    /// List the segments that have ended, and whose files no reader needs any more
+    /// List the removed segments whose files are no longer in use and can be deleted
     #[command(after_help = EXAMPLES)]
     Garbage,
-    /// Take segments off that list, once their files are deleted
+    /// Remove segments from the garbage list after you have deleted their files
     #[command(after_help = EXAMPLES)]
     Forget {
-        /// Their ids
+        /// IDs of the segments
         #[arg(required = true)]
         ids: Vec<u64>,
     },
@@ -257,7 +257,8 @@ async fn seal(
     if let Some(wait) = wait {
         let flushed = cluster.flush(request.clone(), wait).await;
         flushed.map_err(|error| {
-            Failure::from(error).with_next("`quorate tick show` says whom the ticks wait for")
+            Failure::from(error)
+                .with_next("run `quorate tick show` to see which participant is delaying the ticks")
         })?;
     }
 

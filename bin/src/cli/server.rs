@@ -27,20 +27,20 @@ use serde_json::json;
 use std::path::{Path, PathBuf};
 
 const EXAMPLES: &str = "\
-Each setting can be given in the file, in the environment (QUORATE_ and the key in capitals, such as \
-QUORATE_TIMING_HEARTBEAT), and by its flag; a flag goes over the environment, and that over the file. In the file, \
---timing-heartbeat is `heartbeat` in the table [timing].
+You can specify each setting as a flag, as an environment variable, or in the configuration file. Flags override environment \
+variables, which override the file. For example, --timing-heartbeat is QUORATE_TIMING_HEARTBEAT in the environment, and `heartbeat` \
+in the file's [timing] table.
 
 Examples:
-  Start a cluster of a single master:
+  Start a single-master cluster:
     quorate server --node 1 --members 1=127.0.0.1:7702/127.0.0.1:7701 --data-dir ./master-1
-  Start the second master of a cluster that a file describes:
+  Start master 2 of the cluster that is described in a configuration file:
     quorate server --config cluster.toml --node 2
-  Start a master that was added to a cluster that there is:
+  Join an existing cluster, after running `quorate member add`:
     quorate server --node 4 --join 10.0.0.1:7701 --data-dir ./master-4
-  Start a master without a disk, whose log is in an etcd:
+  Start a master that stores its log in etcd instead of on a local disk:
     quorate server --node 1 --members 1=127.0.0.1:7702/127.0.0.1:7701 --metastore etcd://10.0.0.1:2379/quorate
-  See what it would run with, as a file:
+  Print the effective settings as a configuration file:
     quorate server --config cluster.toml --node 2 --print-config";
 
 /// Runs one master until it is told to stop.
@@ -50,10 +50,10 @@ pub(super) struct ServerArgs {
     /// Read settings from this TOML file [env: QUORATE_CONFIG]
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Print the effective settings as TOML, and do not start
+    /// Print the effective settings as TOML, and exit
     #[arg(long)]
     print_config: bool,
-    /// Check the settings, the certificates and the addresses, and do not start
+    /// Validate the settings, certificates and addresses, and exit
     #[arg(long, conflicts_with = "print_config")]
     check: bool,
     /// Stop when stdin is closed

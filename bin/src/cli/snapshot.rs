@@ -36,79 +36,84 @@ use std::{
 
 const EXAMPLES: &str = "\
 Examples:
-  Keep a copy of everything that is committed by now:
+  Back up all committed data to a file, or to stdout:
     quorate snapshot save backup.snapshot
     quorate snapshot save - | gzip > backup.snapshot.gz
-  See what is in it, and whether it is whole; a master's own snapshot files can be looked at, too:
+  Verify a backup, and show a summary of its contents:
     quorate snapshot status backup.snapshot
-  Make a new cluster of it, of one master or of any number; each master does that with its own --node and directory:
+  Restore a backup to a new cluster. Run both commands on each master, with that master's --node and --data-dir:
     quorate snapshot restore backup.snapshot --node 1 --members 1=127.0.0.1:7702/127.0.0.1:7701 --data-dir ./new-1
     quorate server --node 1 --members 1=127.0.0.1:7702/127.0.0.1:7701 --data-dir ./new-1";
 
 const STALE: &str = "stale: no majority has confirmed it, so it may lack acknowledged changes";
 
-/// What can be done with snapshots.
+/// The subcommands of `quorate snapshot`.
 #[derive(Debug, Subcommand)]
 #[command(after_help = EXAMPLES)]
 pub(super) enum SnapshotCommand {
-    /// Write everything that is committed by now into a file
+    /// Back up all committed data to a snapshot file
     #[command(after_help = EXAMPLES)]
     Save(SaveArgs),
-    /// Check a file, and say what is in it
+    /// Verify a snapshot file, and show a summary of its contents
     #[command(after_help = EXAMPLES)]
     Status(StatusArgs),
-    /// Make the data directory of one master of a new cluster that begins with what is in a file
+    /// Restore a snapshot file to the data directory of one master in a new cluster
     #[command(after_help = EXAMPLES)]
     Restore(Box<RestoreArgs>),
 }
 
-/// Where to.
+/// The arguments of `snapshot save`.
 #[derive(Debug, Args)]
 pub(super) struct SaveArgs {
-    /// The file to write, or a pipe or a device; `-` is stdout
+    /// File, pipe or device to write to, or `-` for stdout
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// Replace the file if it is there
+    /// Overwrite the file if it exists
     #[arg(long)]
     overwrite: bool,
-    /// Without a majority: take what one master has. It may lack acknowledged changes, and the file says so
+    /// Back up one master's local state, which works without a quorum. The backup may lack acknowledged writes, and is marked as
+    /// stale
     #[arg(long)]
     stale: bool,
 }
 
-/// Which file.
+/// The arguments of `snapshot status`.
 #[derive(Debug, Args)]
 pub(super) struct StatusArgs {
-    /// A file of `quorate snapshot save` or `etcdctl snapshot save`, or a file `snapshot-...` of a data directory; `-` is stdin
+    /// Backup from `quorate snapshot save` or `etcdctl snapshot save`, a `snapshot-...` file from a data directory, or `-` for
+    /// stdin
     #[arg(value_name = "FILE")]
     file: PathBuf,
 }
 
-/// What the new master is. All masters of the new cluster name the same file, members, token and revision.
+/// The arguments of `snapshot restore`. All masters of the new cluster need the same file, members, token and revision.
 #[derive(Debug, Args)]
 pub(super) struct RestoreArgs {
-    /// A file of `quorate snapshot save` or `etcdctl snapshot save`, or a file `snapshot-...` of a data directory; `-` is stdin
+    /// Backup from `quorate snapshot save` or `etcdctl snapshot save`, a `snapshot-...` file from a data directory, or `-` for
+    /// stdin
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// Read node, members, token and data directory from this TOML file, as `quorate server` does [env: QUORATE_CONFIG]
+    /// Read the node ID, members, cluster token and data directory from this `quorate server` configuration file [env:
+    /// QUORATE_CONFIG]
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Id of this master; one of the members
+    /// Node ID of this master, which must be one of the members
     #[arg(long, visible_alias = "id", value_name = "ID")]
     node: Option<String>,
-    /// All masters of the new cluster, as `quorate server` is told: 1=host:peerport/host:clientport,2=...
+    /// All masters of the new cluster, in the same format as for `quorate server`: 1=host:peerport/host:clientport,2=...
     #[arg(long, value_name = "LIST")]
     members: Option<String>,
-    /// The token that `quorate server` is told; another one for each cluster made of one file for the same members
+    /// Cluster token that you will pass to `quorate server`. Use a new token each time you restore the same file with the same
+    /// members
     #[arg(long, value_name = "TEXT")]
     cluster_token: Option<String>,
-    /// Where to make it: empty, or not there
+    /// Data directory to create. It must be empty or not exist
     #[arg(long, value_name = "DIRECTORY")]
     data_dir: Option<String>,
-    /// Or in this etcd, for a master in external mode
+    /// Restore to this etcd cluster instead of a data directory, for a master in external mode
     #[arg(long, value_name = "URL")]
     metastore: Option<String>,
-    /// Added to the revision, so that no revision is given again that the old cluster gave after the snapshot
+    /// Increase the revision by this amount, to avoid reusing revisions that the old cluster issued after the snapshot
     #[arg(long, value_name = "NUMBER", default_value_t = 0)]
     bump_revision: u64,
     #[command(flatten)]
@@ -136,8 +141,8 @@ impl SaveArgs {
         let Self { file, overwrite, stale } = self;
         let stream = snapshot_file::stream(&file)?;
         if stream.is_none() && !overwrite && file.exists() {
-            return Err(Failure::refused(format!("{} is there already", file.display()))
-                .with_next("choose another name, or give --overwrite"));
+            return Err(Failure::refused(format!("{} already exists", file.display()))
+                .with_next("choose another name, or pass --overwrite"));
         }
 
         let cluster = shared.cluster()?;
@@ -247,8 +252,10 @@ impl RestoreArgs {
         };
         for (name, flag, _) in given.into_iter().filter(|(name, ..)| is_needed(name)) {
             if layer.get(name).is_none_or(|setting| setting.text.is_empty()) {
-                return Err(Failure::usage(format!("{name} is missing: it says what the new master is"))
-                    .with_next(format!("give --{flag}, as `quorate server` will be told")));
+                return Err(Failure::usage(format!("{name} is missing: it is required to restore a master"))
+                    .with_next(format!(
+                        "pass --{flag} with the value that you will use for `quorate server`"
+                    )));
             }
         }
         Ok(layer)
@@ -269,7 +276,7 @@ impl RestoreArgs {
             let count = members.len();
             let limit = limits::VOTERS;
             return Err(Failure::usage(format!("{blame}{count} members: there must be 1 to {limit}"))
-                .with_next("begin with fewer, and add learners later"));
+                .with_next("restore with fewer members, and add learners later"));
         }
 
         let token = layer.read("cluster_token", String::new(), |text| Ok(text.to_owned()))?;
@@ -304,8 +311,8 @@ impl RestoreArgs {
             Some(external) => {
                 let fill = async {
                     let busy = || {
-                        Failure::unreachable("the metastore does not answer, or a master with this node runs on it")
-                            .with_next("the lease of one that was killed lasts for its metastore_ttl: give a longer --timeout")
+                        Failure::unreachable("the metastore is not responding, or a master with this node ID is still using it")
+                            .with_next("a killed master keeps its lease for metastore_ttl: pass a longer --timeout to wait for the lease to expire")
                     };
                     let opened = Metastore::open_unless(external, tokio::time::sleep(timeout)).await;
                     let metastore = opened.map_err(Failure::refused)?.ok_or_else(busy)?;

@@ -63,15 +63,15 @@ pub(super) fn is_standard(path: &Path) -> bool {
 pub(super) fn stream(path: &Path) -> Result<Option<Box<dyn Write>>, Failure> {
     if is_standard(path) {
         return match io::stdout().is_terminal() {
-            true => Err(Failure::usage("stdout is a terminal, and a snapshot is no text")
-                .with_next("send it into a file or a pipe")),
+            true => Err(Failure::usage("stdout is a terminal, and a snapshot is binary data")
+                .with_next("redirect the output to a file or a pipe")),
             false => Ok(Some(Box::new(io::stdout()))),
         };
     }
 
     match fs::metadata(path) {
         Ok(found) if found.is_dir() => {
-            Err(Failure::usage(format!("{} is a directory: name the file to write in it", path.display())))
+            Err(Failure::usage(format!("{} is a directory: specify a file name", path.display())))
         }
         Ok(found) if !found.is_file() => {
             let out = File::options().write(true).open(path).map_err(failed("open", path))?;
@@ -128,8 +128,8 @@ async fn write_parts(
 }
 
 fn not_whole(error: impl Display) -> Failure {
-    Failure::refused(format!("the snapshot did not come whole: {error}"))
-        .with_next("try again, or ask another master with --endpoints")
+    Failure::refused(format!("the snapshot is incomplete or corrupt: {error}"))
+        .with_next("try again, or use --endpoints to connect to another master")
 }
 
 /// Saves what a master streams: into a temporary file, which is read back and then renamed.
@@ -143,7 +143,7 @@ pub(super) async fn save(
 ) -> Result<Checked, Failure> {
     let file = resolve_links(path);
     let name = file.file_name().ok_or_else(|| {
-        Failure::usage(format!("`{}` names no file: give the file to write", path.display()))
+        Failure::usage(format!("`{}` is not a file name: specify the file to write", path.display()))
     })?;
     let mut part = name.to_os_string();
     part.push(".part");
@@ -166,7 +166,7 @@ pub(super) async fn save(
     match fs::metadata(&file) {
         Ok(_) if !overwrite => {
             return Err(Failure::refused(format!(
-                "{} came to be while the snapshot was taken",
+                "{} was created by another process during the backup",
                 file.display()
             ))
             .with_next(format!("the snapshot is in {}", part.display())));
@@ -255,7 +255,7 @@ fn read_database(name: &str, source: &dyn Source) -> Result<Checked, Failure> {
     let EtcdBackup { saved, has_checksum } = etcd_backup::read(name, source)?;
     if !has_checksum {
         output::note(&format!(
-            "{name} has no checksum: if it is the `db` of a member, it lacks what was only in that member's log"
+            "{name} has no checksum: if it is a copy of an etcd member's `db` file, it lacks any writes that were only in that member's log"
         ));
     }
     Ok(Checked { saved, size: source.size()?, label: None })

@@ -14,27 +14,27 @@ use serde_json::{Value, json};
 
 const EXAMPLES: &str = "\
 Examples:
-  Write down which channels a tenant has, and how many query nodes:
+  Create a tenant with two query nodes, and record the names of its channels:
     quorate tenant create acme --query-nodes 2 --insert-channels rows-0,rows-1 --query-channel searches
-  See all tenants:
+  List all tenants:
     quorate tenant list";
 
-/// What can be done with tenants.
+/// The subcommands of `quorate tenant`.
 #[derive(Debug, Subcommand)]
 #[command(after_help = EXAMPLES)]
 pub(super) enum TenantCommand {
     /// Create a tenant
     #[command(after_help = EXAMPLES)]
     Create {
-        /// Its name: letters, digits and "_"
+        /// Name of the tenant, consisting of letters, digits and underscores
         name: String,
-        /// How many query nodes are to serve it
+        /// Number of query nodes that serve the tenant's collections
         #[arg(long, value_name = "COUNT", default_value_t = 1)]
         query_nodes: u32,
-        /// Where its rows go, by commas
+        /// Comma-separated names of the channels that carry the tenant's inserted rows
         #[arg(long, value_name = "LIST", value_delimiter = ',')]
         insert_channels: Vec<String>,
-        /// Where its searches go
+        /// Name of the channel that carries the tenant's search requests
         #[arg(long, value_name = "NAME", default_value_t, hide_default_value = true)]
         query_channel: String,
     },
@@ -44,13 +44,13 @@ pub(super) enum TenantCommand {
     /// Show one tenant
     #[command(after_help = EXAMPLES)]
     Show {
-        /// Its name
+        /// Name of the tenant
         name: String,
     },
     /// Drop a tenant
     #[command(after_help = EXAMPLES)]
     Drop {
-        /// Its name
+        /// Name of the tenant
         name: String,
     },
 }

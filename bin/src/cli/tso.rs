@@ -11,32 +11,32 @@ use quorate_proto::v1 as pb;
 use serde_json::{Value, json};
 
 const EXAMPLES: &str = "\
-A timestamp is given only once, and is higher than all that were given before it was asked for. Its upper 46 bits are Unix milliseconds, its \
-lower 18 bits count.
+Each timestamp is unique, and is higher than every timestamp that was issued before it was requested. The upper 46 bits are a Unix \
+time in milliseconds, and the lower 18 bits are a counter.
 
 Examples:
-  Get one:
+  Allocate one timestamp:
     quorate tso get
-  Get 1,000 in a row, and print the first:
+  Allocate 1,000 consecutive timestamps, and print the first:
     quorate tso get 1000
-  See when a timestamp was given:
+  Show the time at which a timestamp was issued:
     quorate tso show 471859200000000000";
 
-/// What can be done with timestamps.
+/// The subcommands of `quorate tso`.
 #[derive(Debug, Subcommand)]
 #[command(after_help = EXAMPLES)]
 pub(super) enum TsoCommand {
-    /// Get timestamps in a row, and print the first
+    /// Allocate consecutive timestamps, and print the first
     #[command(after_help = EXAMPLES)]
     Get {
-        /// How many
+        /// Number of timestamps to allocate
         #[arg(default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=i64::from(TIMESTAMPS)))]
         count: u32,
     },
-    /// Print the time and the counter of a timestamp; asks no master
+    /// Decode a timestamp into its time and counter, without contacting the cluster
     #[command(after_help = EXAMPLES)]
     Show {
-        /// The timestamp
+        /// Timestamp to decode
         timestamp: u64,
     },
 }

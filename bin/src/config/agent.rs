@@ -26,26 +26,26 @@ impl Role for AgentRole {
     #[rustfmt::skip]
     const KEYS: &'static [Key] = &[
         Key { name: "endpoints", flag: "endpoints", variable: "QUORATE_ENDPOINTS", value: "LIST", help: "" },
-        Key { name: "name", flag: "name", variable: "QUORATE_NAME", value: "NAME", help: "Name of this executor, for people [default: the host's name]" },
-        Key { name: "listen", flag: "listen", variable: "QUORATE_LISTEN", value: "ADDRESS", help: "Where to listen for masters; port 0 = any free port [default: 127.0.0.1:0]" },
-        Key { name: "advertise", flag: "advertise", variable: "QUORATE_ADVERTISE", value: "ADDRESS", help: "Where masters reach this executor [default: where it listens; if that is 0.0.0.0 or [::], this machine's address on the way to the masters]" },
-        Key { name: "slots", flag: "slots", variable: "QUORATE_SLOTS", value: "NUMBER", help: "How many task slots it offers, 1 to 1000 [default: one for each processor]" },
-        Key { name: "data_dir", flag: "data-dir", variable: "QUORATE_DATA_DIR", value: "DIRECTORY", help: "Where the working directories of tasks are; for this executor alone" },
-        Key { name: "labels", flag: "labels", variable: "QUORATE_LABELS", value: "LIST", help: "Labels of this executor: zone=a,disk=fast" },
-        Key { name: "projects", flag: "projects", variable: "QUORATE_PROJECTS", value: "LIST", help: "Take only the jobs of these projects: web,reports [default: all jobs]" },
-        Key { name: "resources", flag: "resources", variable: "QUORATE_RESOURCES", value: "LIST", help: "What its tasks may take together: cpu=4,memory=8GiB,gpu=1 [default: the machine's processors and memory]" },
-        Key { name: "cgroup", flag: "cgroup", variable: "QUORATE_CGROUP", value: "GROUP", help: "Where processors and memory are enforced: auto (the control group that systemd delegates), off, or the path of a group for it alone [default: auto]" },
-        Key { name: "secrets_dir", flag: "secrets-dir", variable: "QUORATE_SECRETS_DIR", value: "DIRECTORY", help: "The files that secrets of jobs refer to; with task_users, those in a folder are only for the project of that name" },
-        Key { name: "task_users", flag: "task-users", variable: "QUORATE_TASK_USERS", value: "RANGE", help: "User ids that nobody else has, such as 1900000000-1900065535: each task runs as one of them; needs root or capabilities [default: off, tasks run as the executor's user]" },
-        Key { name: "project_users", flag: "project-users", variable: "QUORATE_PROJECT_USERS", value: "LIST", help: "With task_users: projects whose tasks run as a user of this machine instead, as reports=etl,web=www-data:ssl-cert" },
-        Key { name: "containers", flag: "containers", variable: "QUORATE_CONTAINERS", value: "ENGINE", help: "What runs the tasks of jobs with an image: podman or docker [default: off, it gets no such tasks]" },
-        Key { name: "s3.url", flag: "s3-url", variable: "QUORATE_S3_URL", value: "URL", help: "The bucket for resources of job types, https://HOST/BUCKET/PREFIX; its keys are in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY" },
-        Key { name: "s3.region", flag: "s3-region", variable: "QUORATE_S3_REGION", value: "NAME", help: "The region of that bucket [default: us-east-1]" },
-        Key { name: "executor.heartbeat", flag: "executor-heartbeat", variable: "QUORATE_EXECUTOR_HEARTBEAT", value: "DURATION", help: "Time between two heartbeats to the masters [default: 500ms]" },
-        Key { name: "executor.check", flag: "executor-check", variable: "QUORATE_EXECUTOR_CHECK", value: "DURATION", help: "How often it checks the end of its lease; no more than the masters assume [default: 200ms]" },
-        Key { name: "executor.kill", flag: "executor-kill", variable: "QUORATE_EXECUTOR_KILL", value: "DURATION", help: "How long killing a task takes at most, as the masters assume [default: 500ms]" },
-        Key { name: "executor.drift_ppm", flag: "executor-drift-ppm", variable: "QUORATE_EXECUTOR_DRIFT_PPM", value: "NUMBER", help: "How far the clocks of a master and an executor may drift apart, in parts per million, as the masters assume [default: 1000]" },
-        Key { name: "insecure", flag: "insecure", variable: "QUORATE_INSECURE", value: "", help: "Listen on addresses other than loopback, although there is no TLS" },
+        Key { name: "name", flag: "name", variable: "QUORATE_NAME", value: "NAME", help: "Display name of this executor [default: the host name]" },
+        Key { name: "listen", flag: "listen", variable: "QUORATE_LISTEN", value: "ADDRESS", help: "Address to listen on for masters. Port 0 selects any free port [default: 127.0.0.1:0]" },
+        Key { name: "advertise", flag: "advertise", variable: "QUORATE_ADVERTISE", value: "ADDRESS", help: "Address that masters use to connect to this executor [default: the listen address, or for 0.0.0.0 and [::], the local address that is used to reach the masters]" },
+        Key { name: "slots", flag: "slots", variable: "QUORATE_SLOTS", value: "NUMBER", help: "Number of task slots, from 1 to 1000 [default: the number of CPUs]" },
+        Key { name: "data_dir", flag: "data-dir", variable: "QUORATE_DATA_DIR", value: "DIRECTORY", help: "Directory for the working directories of tasks. Each executor needs its own directory" },
+        Key { name: "labels", flag: "labels", variable: "QUORATE_LABELS", value: "LIST", help: "Labels for placement constraints, such as zone=a,disk=fast" },
+        Key { name: "projects", flag: "projects", variable: "QUORATE_PROJECTS", value: "LIST", help: "Run only the jobs of these projects, such as web,reports [default: all jobs]" },
+        Key { name: "resources", flag: "resources", variable: "QUORATE_RESOURCES", value: "LIST", help: "Total resources available to tasks, such as cpu=4,memory=8GiB,gpu=1 [default: the machine's CPUs and memory]" },
+        Key { name: "cgroup", flag: "cgroup", variable: "QUORATE_CGROUP", value: "GROUP", help: "Control group in which CPU and memory limits are enforced: `auto` for the cgroup that systemd delegates, `off`, or the path of a dedicated cgroup [default: auto]" },
+        Key { name: "secrets_dir", flag: "secrets-dir", variable: "QUORATE_SECRETS_DIR", value: "DIRECTORY", help: "Directory that contains the secret files that jobs refer to. With `task_users`, the files in a subdirectory are available only to the project with the same name" },
+        Key { name: "task_users", flag: "task-users", variable: "QUORATE_TASK_USERS", value: "RANGE", help: "Range of otherwise unused user IDs, such as 1900000000-1900065535. Each task runs under one of these IDs. Requires root or the equivalent capabilities [default: off, so tasks run as the executor's user]" },
+        Key { name: "project_users", flag: "project-users", variable: "QUORATE_PROJECT_USERS", value: "LIST", help: "Projects whose tasks run as an existing local user instead of an ID from `task_users`, such as reports=etl,web=www-data:ssl-cert. Requires `task_users`" },
+        Key { name: "containers", flag: "containers", variable: "QUORATE_CONTAINERS", value: "ENGINE", help: "Container engine for jobs that specify an image: podman or docker [default: off, so these jobs are not placed on this executor]" },
+        Key { name: "s3.url", flag: "s3-url", variable: "QUORATE_S3_URL", value: "URL", help: "S3 bucket for the file resources of custom job types, as https://HOST/BUCKET/PREFIX. Credentials are read from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY" },
+        Key { name: "s3.region", flag: "s3-region", variable: "QUORATE_S3_REGION", value: "NAME", help: "Region of the S3 bucket [default: us-east-1]" },
+        Key { name: "executor.heartbeat", flag: "executor-heartbeat", variable: "QUORATE_EXECUTOR_HEARTBEAT", value: "DURATION", help: "Interval between heartbeats to the masters [default: 500ms]" },
+        Key { name: "executor.check", flag: "executor-check", variable: "QUORATE_EXECUTOR_CHECK", value: "DURATION", help: "Interval at which the executor checks whether its lease has expired. Must not exceed the masters' `executor.check` [default: 200ms]" },
+        Key { name: "executor.kill", flag: "executor-kill", variable: "QUORATE_EXECUTOR_KILL", value: "DURATION", help: "Maximum time needed to kill a task. Use the same value as on the masters [default: 500ms]" },
+        Key { name: "executor.drift_ppm", flag: "executor-drift-ppm", variable: "QUORATE_EXECUTOR_DRIFT_PPM", value: "NUMBER", help: "Maximum clock drift between a master and this executor, in parts per million. Use the same value as on the masters [default: 1000]" },
+        Key { name: "insecure", flag: "insecure", variable: "QUORATE_INSECURE", value: "", help: "Allow listening on non-loopback addresses without TLS" },
         tls::KEYS[0], tls::KEYS[1], tls::KEYS[2], tls::KEYS[3], tls::KEYS[4],
         logs::FORMAT,
         logs::LEVEL,
@@ -82,8 +82,8 @@ impl AgentSettings {
     pub(crate) fn resolve(layer: &Layer, endpoints: &str) -> Result<Self, Failure> {
         let data_dir = layer.read("data_dir", PathBuf::new(), |text| Ok(PathBuf::from(text)))?;
         if data_dir.as_os_str().is_empty() {
-            return Err(Failure::usage("data_dir is missing: an executor must know where its tasks work")
-                .with_next("give --data-dir with a directory on a local disk"));
+            return Err(Failure::usage("data_dir is missing: an executor needs a directory for its tasks")
+                .with_next("pass --data-dir with a directory on a local disk"));
         }
 
         let settings = Self {
@@ -112,10 +112,12 @@ impl AgentSettings {
         check_loopback(layer, "listen", &settings.listen, insecure)?;
         if let Some(advertise) = settings.advertise.as_deref().filter(|address| is_wildcard(address)) {
             return Err(Failure::usage(format!(
-                "{}advertise is {advertise}: masters that call that call themselves",
+                "{}advertise is {advertise}: masters cannot connect to a wildcard address",
                 layer.blame("advertise")
             ))
-            .with_next("give the address at which masters reach this executor, such as 10.0.0.9:7800"));
+            .with_next(
+                "specify the address that masters use to connect to this executor, such as 10.0.0.9:7800",
+            ));
         }
 
         Ok(settings)
@@ -165,7 +167,7 @@ fn parse_labels(text: &str) -> Result<Vec<(String, String)>, String> {
 fn parse_projects(text: &str) -> Result<Vec<String>, String> {
     let names = Vec::from_iter(text.split(',').map(str::trim).map(str::to_owned));
     match names.iter().find(|name| JobId::parse(name).is_none() || name.contains('.')) {
-        Some(wrong) => Err(format!("`{wrong}` is no name of a project; for all jobs, leave the setting out")),
+        Some(wrong) => Err(format!("`{wrong}` is not a project name; to run all jobs, remove the setting")),
         None => Ok(names),
     }
 }
@@ -224,10 +226,10 @@ mod tests {
             ("listen = \"10.0.0.1:0\"", "not a loopback address"),
             (
                 "advertise = \"0.0.0.0:7800\"",
-                "a.toml, line 2: advertise is 0.0.0.0:7800: masters that call that",
+                "a.toml, line 2: advertise is 0.0.0.0:7800: masters cannot connect",
             ),
-            ("advertise = \"[::]:7800\"", "call themselves"),
-            ("advertise = \"[::ffff:0.0.0.0]:7800\"", "call themselves"),
+            ("advertise = \"[::]:7800\"", "wildcard address"),
+            ("advertise = \"[::ffff:0.0.0.0]:7800\"", "wildcard address"),
         ] {
             let failure = resolve(&format!("data_dir = \"/tmp/x\"\n{text}")).unwrap_err();
             assert!(failure.message.contains(part), "{failure}");

@@ -14,14 +14,14 @@ pub(crate) fn connector([ca, cert, key]: [Option<PathBuf>; 3]) -> Result<Option<
 pub(crate) fn password(user: &str, variable: &str) -> Result<String, Failure> {
     if user.contains(':') {
         return Err(Failure::usage(format!(
-            "the name of the user has a colon: leave the password out, and set {variable}"
+            "the user name contains a colon: remove the password from it, and set {variable}"
         )));
     }
 
     (env::var(variable).or_else(|_| rpassword::prompt_password(format!("Password of {user}: ")))).map_err(
         |_| {
             Failure::usage(format!(
-                "user {user} needs a password, and there is no terminal to ask at: set {variable}"
+                "user {user} needs a password, but there is no terminal for a prompt: set {variable}"
             ))
         },
     )

@@ -9,7 +9,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<String, String> {
         let (pairs, rest) = bytes.as_chunks();
         let units: Vec<u16> = pairs.iter().copied().map(unit).collect();
         let text = String::from_utf16(&units).ok().filter(|_| rest.is_empty());
-        text.ok_or_else(|| "this is no whole text in UTF-16: save it as UTF-8".to_owned())
+        text.ok_or_else(|| "the file is not valid UTF-16: save it as UTF-8".to_owned())
     };
 
     match bytes {

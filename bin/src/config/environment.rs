@@ -80,7 +80,7 @@ fn unknown(name: &str) -> Failure {
     let meant =
         keys::nearest(name, all()).map(|known| format!("; did you mean {known}?")).unwrap_or_default();
     Failure::usage(format!("unknown environment variable {name}{meant}")).with_next(format!(
-        "unset it, or correct its name: `{} --help` names all settings",
+        "unset it, or correct its name: `{} --help` lists all settings",
         ServerRole::COMMAND
     ))
 }

@@ -30,7 +30,7 @@ pub(crate) fn read(path: &Path, known: &'static [Key], command: &str) -> Result<
         let next = match error.kind() {
             ErrorKind::NotFound => "name an existing file with --config, or give the settings as flags",
             ErrorKind::IsADirectory => "name a file in that directory",
-            ErrorKind::PermissionDenied => "let the user that runs this read the file",
+            ErrorKind::PermissionDenied => "give the user that runs Quorate permission to read the file",
             _ => "name another file with --config, or give the settings as flags",
         };
         Failure::usage(format!("configuration file {} cannot be read: {error}", path.display()))
@@ -136,10 +136,14 @@ impl Reader<'_> {
                 Value::List(_) => None,
                 _ => scalar(value),
             };
-            let text = text.ok_or_else(|| self.wrong(line, &name, "write a text"))?;
+            let text = text.ok_or_else(|| self.wrong(line, &name, "write a string"))?;
 
             if text.contains(',') || label.contains([',', '=']) {
-                return Err(self.wrong(line, &name, "a label has no comma in it, nor an = in its name"));
+                return Err(self.wrong(
+                    line,
+                    &name,
+                    "a label cannot contain a comma, and its name cannot contain =",
+                ));
             }
             parts.push(format!("{label}={text}"));
         }
@@ -148,7 +152,7 @@ impl Reader<'_> {
 
     fn wrong(&self, line: usize, name: &str, form: &str) -> Failure {
         Failure::usage(format!(
-            "{}, line {line}: {name} has a value of a wrong kind: {form}",
+            "{}, line {line}: {name} has a value of the wrong type: {form}",
             self.path.display()
         ))
     }
@@ -157,7 +161,7 @@ impl Reader<'_> {
         let meant = keys::nearest(name, self.known.iter().map(|key| key.name));
         let meant = meant.map(|known| format!("; did you mean `{known}`?")).unwrap_or_default();
         Failure::usage(format!("{}, line {line}: unknown key `{name}`{meant}", self.path.display()))
-            .with_next(format!("correct or remove the key; `{} --help` names all of them", self.command))
+            .with_next(format!("correct or remove the key; `{} --help` lists all settings", self.command))
     }
 }
 
@@ -249,16 +253,22 @@ mod tests {
         let failure = parse_server("node = 1\ncluster_token = \u{201c}a\u{201d}\n").unwrap_err();
         assert!(failure.message.contains("line 2") && failure.message.contains("\\u{201c}"), "{failure}");
         let failure = parse_server("\nnode = 1.5\n").unwrap_err();
-        assert!(failure.message.starts_with("q.toml, line 2: node has a value of a wrong kind"), "{failure}");
+        assert!(
+            failure.message.starts_with("q.toml, line 2: node has a value of the wrong type"),
+            "{failure}"
+        );
         for value in ["0x10", "1979-05-27", "[1, 1.5]"] {
             let failure = parse_server(&format!("node = {value}")).unwrap_err();
-            assert!(failure.message.contains("node has a value of a wrong kind"), "{failure}");
+            assert!(failure.message.contains("node has a value of the wrong type"), "{failure}");
         }
         let failure = parse_server("[node]\nx = 1\n").unwrap_err();
-        assert!(failure.message.starts_with("q.toml, line 1: node has a value of a wrong kind"), "{failure}");
+        assert!(
+            failure.message.starts_with("q.toml, line 1: node has a value of the wrong type"),
+            "{failure}"
+        );
         let failure = parse_server("[members]\n1 = \"a:1\"\n").unwrap_err();
         assert!(
-            failure.message.starts_with("q.toml, line 2: members.1 has a value of a wrong kind"),
+            failure.message.starts_with("q.toml, line 2: members.1 has a value of the wrong type"),
             "{failure}"
         );
     }

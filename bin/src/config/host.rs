@@ -25,7 +25,7 @@ pub(crate) fn parse_amount(name: &str, text: &str) -> Result<pb::Amount, String>
             let thousandths = text
                 .strip_suffix('m')
                 .map_or_else(|| parse_decimal(&plain, 1_000), |it| parse_decimal(it, 1));
-            thousandths.ok_or_else(|| format!("`{text}` is no number of processors: write 2, 0.5 or 500m"))?
+            thousandths.ok_or_else(|| format!("`{text}` is not a number of CPUs: write 2, 0.5 or 500m"))?
         }
         MEMORY if text.ends_with(['i', 'I']) => parse_size(&format!("{text}B"))?,
         // Such a number is probably megabytes, as in Nomad: no task can start in so few bytes.
@@ -58,7 +58,7 @@ pub(super) fn resolve(layer: &Layer) -> Result<HostConfig, Failure> {
     host.resources = layer.read("resources", Vec::new(), |text| {
         let all = parse_amounts(text)?;
         if all.iter().any(|it| it.name == SLOTS) {
-            Err("slots are a setting of their own".to_owned())
+            Err("slots are not a resource: use the `slots` setting".to_owned())
         } else {
             Ok(all)
         }

@@ -32,8 +32,8 @@ pub(crate) fn cluster_id(members: &Members, token: &str) -> ClusterId {
 /// Wrong use: it is missing or invalid.
 pub(crate) fn node(layer: &Layer) -> Result<NodeId, Failure> {
     if layer.get("node").is_none() {
-        return Err(Failure::usage("node is missing: a master must know which of the members it is")
-            .with_next("give --node with the id of one member"));
+        return Err(Failure::usage("node is missing: a master needs its own node ID")
+            .with_next("pass --node with the ID of one of the members"));
     }
     layer.read("node", NodeId(0), |text| parse_number(text, 1, u64::MAX).map(NodeId))
 }

@@ -74,6 +74,9 @@ async fn ask(endpoints: &[String], credentials: Credentials, node: NodeId) -> Re
     }
 
     let all: Vec<String> = known.members.keys().map(ToString::to_string).collect();
-    Err(Failure::refused(format!("node {node} is no member of this cluster, which has {}", all.join(", ")))
-        .with_next(format!("add it first: quorate member add {node} --peer HOST:PORT --client HOST:PORT")))
+    Err(Failure::refused(format!(
+        "node {node} is not a member of this cluster, whose members are {}",
+        all.join(", ")
+    ))
+    .with_next(format!("add it first: quorate member add {node} --peer HOST:PORT --client HOST:PORT")))
 }

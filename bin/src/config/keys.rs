@@ -152,7 +152,7 @@ mod tests {
     }
 
     /// The help for `endpoints` of an executor, whose flag is common to all commands.
-    const MASTERS: &str = "Client addresses of the masters, by commas [default: 127.0.0.1:7701]";
+    const MASTERS: &str = "Comma-separated client addresses of the masters [default: 127.0.0.1:7701]";
 
     /// The text of `docs/reference/settings.md`, made from the keys.
     fn page() -> String {
@@ -160,7 +160,7 @@ mod tests {
         let roles = [(ServerRole::COMMAND, ServerRole::KEYS), (AgentRole::COMMAND, AgentRole::KEYS)];
         for (command, keys) in roles {
             page += &format!(
-                "\n## `{command}`\n\n| setting | value | default | what it is |\n|---|---|---|---|\n"
+                "\n## `{command}`\n\n| Setting | Value | Default | Description |\n|---|---|---|---|\n"
             );
             for key in keys {
                 let help = if key.name == SHARED { MASTERS } else { key.help };

@@ -89,7 +89,7 @@ impl Known {
                 "{place} is the data directory of another cluster: its cluster is {}, and has another cluster_token than `{token}`",
                 self.cluster
             ))
-            .with_next("give the token that the cluster was founded with, or choose another directory"));
+            .with_next("use the token that the cluster was bootstrapped with, or choose another directory"));
         }
 
         let common = |(node, address): (&NodeId, _)| self.members.get(node) == Some(address);

@@ -16,7 +16,7 @@ pub(crate) const FORMAT: Key = Key {
     flag: "log-format",
     variable: "QUORATE_LOG_FORMAT",
     value: "human|json",
-    help: "How log lines on stderr look [default: human]",
+    help: "Format of the log lines on stderr [default: human]",
 };
 /// Key of [`Logs::level`].
 pub(crate) const LEVEL: Key = Key {
@@ -24,7 +24,7 @@ pub(crate) const LEVEL: Key = Key {
     flag: "log-level",
     variable: "QUORATE_LOG_LEVEL",
     value: "LEVEL",
-    help: "The least important level that is logged: error, warn, info, debug, trace; or a filter such as \
+    help: "Minimum log level: error, warn, info, debug or trace. Also accepts a filter such as \
            info,quorate_net=debug [default: info]",
 };
 
@@ -98,6 +98,8 @@ fn level(text: &str) -> Result<String, String> {
     // `EnvFilter` takes any word for the name of a module, so a single word is refused here.
     match EnvFilter::try_new(text) {
         Ok(_) if text.contains(['=', ',']) => Ok(text.to_owned()),
-        _ => Err(format!("`{text}` is no level: it must be error, warn, info, debug, trace, or a filter")),
+        _ => Err(format!(
+            "`{text}` is not a log level: it must be error, warn, info, debug, trace, or a filter"
+        )),
     }
 }

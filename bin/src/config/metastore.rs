@@ -18,26 +18,26 @@ const TTL: u32 = 10;
 
 #[rustfmt::skip]
 pub(super) const KEYS: [Key; 6] = [
-    key("metastore", "metastore", "QUORATE_METASTORE", "URL", "Keep the log and the snapshots in an etcd, instead of data_dir: etcd://HOST:PORT,HOST:PORT/PREFIX; without a prefix it is /quorate"),
-    key("metastore_ttl", "metastore-ttl", "QUORATE_METASTORE_TTL", "DURATION", "A master stops when that etcd is silent for about so long; another process for the same node takes over after so long [default: 10s]"),
-    key("metastore_ca", "metastore-ca", "QUORATE_METASTORE_CA", "FILE", "Use TLS to that etcd, and trust the authorities in this file"),
-    key("metastore_cert", "metastore-cert", "QUORATE_METASTORE_CERT", "FILE", "Show it this certificate"),
-    key("metastore_key", "metastore-key", "QUORATE_METASTORE_KEY", "FILE", "The private key of that"),
-    key("metastore_user", "metastore-user", "QUORATE_METASTORE_USER", "NAME", "Log in there as this user, with the password in QUORATE_METASTORE_PASSWORD"),
+    key("metastore", "metastore", "QUORATE_METASTORE", "URL", "Store the log and snapshots in etcd instead of `data_dir`: etcd://HOST:PORT,HOST:PORT/PREFIX. The default prefix is /quorate"),
+    key("metastore_ttl", "metastore-ttl", "QUORATE_METASTORE_TTL", "DURATION", "Time to live of the master's lease in the metastore. The master stops if etcd is unreachable for about this long, and a standby can take over when the lease expires [default: 10s]"),
+    key("metastore_ca", "metastore-ca", "QUORATE_METASTORE_CA", "FILE", "Connect to the metastore over TLS, and verify it with the CA certificates in this file"),
+    key("metastore_cert", "metastore-cert", "QUORATE_METASTORE_CERT", "FILE", "Client certificate to present to the metastore"),
+    key("metastore_key", "metastore-key", "QUORATE_METASTORE_KEY", "FILE", "Private key for `metastore_cert`"),
+    key("metastore_user", "metastore-user", "QUORATE_METASTORE_USER", "NAME", "Authenticate to the metastore as this user, with the password in QUORATE_METASTORE_PASSWORD"),
 ];
 
 /// Parses `etcd://HOST:PORT,HOST:PORT/PREFIX` into the endpoints and the prefix.
 pub(super) fn parse_url(text: &str) -> Result<(Vec<String>, String), String> {
     if text.contains('@') {
         return Err(
-            "the URL has a login: give metastore_user, and the password in QUORATE_METASTORE_PASSWORD"
+            "the URL must not contain credentials: set metastore_user, and put the password in QUORATE_METASTORE_PASSWORD"
                 .to_owned(),
         );
     }
 
     let rest = text.trim().split_once("://").filter(|(scheme, _)| scheme.eq_ignore_ascii_case("etcd"));
     let (_, rest) = rest.ok_or_else(|| {
-        format!("`{text}` is no metastore: it must be like etcd://10.0.0.1:2379,10.0.0.2:2379/quorate")
+        format!("`{text}` is not a metastore URL: use the form etcd://10.0.0.1:2379,10.0.0.2:2379/quorate")
     })?;
 
     let (endpoints, prefix) =
@@ -69,10 +69,10 @@ pub(crate) fn resolve(layer: &Layer) -> Result<Option<MetastoreConfig>, Failure>
 
     if let Some(other) = ["data_dir", "kubernetes.pod"].into_iter().find(|name| given(name).is_some()) {
         return Err(Failure::usage(format!(
-            "{}{other} is for a master with a directory, and this one has a metastore",
+            "{}{other} applies only to a master with a data directory, but metastore is set",
             layer.blame(other)
         ))
-        .with_next("leave one of them out"));
+        .with_next("remove one of the two settings"));
     }
 
     let (endpoints, prefix) = layer.read("metastore", Default::default(), parse_url)?;
@@ -103,10 +103,10 @@ mod tests {
             );
         }
         for (text, words) in [
-            ("a:1", "like etcd://"),
-            ("http://a:1", "like etcd://"),
+            ("a:1", "the form etcd://"),
+            ("http://a:1", "the form etcd://"),
             ("etcd://a", "port"),
-            ("etcd://u:secret@a:1", "login"),
+            ("etcd://u:secret@a:1", "credentials"),
         ] {
             let said = parse_url(text).unwrap_err();
             assert!(said.contains(words) && !said.contains("secret"), "{said}");

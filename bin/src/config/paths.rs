@@ -29,22 +29,22 @@ pub(super) fn check(layer: &mut Layer, keys: &'static [Key]) -> Result<(), Failu
 /// Checks one path, and expands its `~`.
 fn read(text: &str, home: Option<&str>) -> Result<String, String> {
     if let Some(letter) = text.chars().find(|letter| letter.is_control()) {
-        return Err(format!("{text:?} has {letter:?} in it: no path was meant to have that"));
+        return Err(format!("{text:?} contains {letter:?}, which is not allowed in a path"));
     }
 
     let quotes = ['"', '\''];
     if text.starts_with(quotes) || text.ends_with(quotes) {
         return Err(format!(
-            "`{text}` has a quote at an end: quotes are for a shell, which has not read this; leave them out"
+            "`{text}` starts or ends with a quote: remove the quotes, because no shell processes this value"
         ));
     }
 
     match (text.strip_prefix('~'), home) {
         (None, _) => Ok(text.to_owned()),
         (Some(rest), Some(home)) if rest.is_empty() || rest.starts_with('/') => Ok(format!("{home}{rest}")),
-        (Some(_), _) => Err(format!(
-            "`{text}` begins with ~, and it is not known whose home that is: write the whole path"
-        )),
+        (Some(_), _) => {
+            Err(format!("`{text}` begins with ~, but the home directory is unknown: write the full path"))
+        }
     }
 }
 
@@ -65,7 +65,7 @@ mod tests {
             ("'/q", "quote"),
             ("/q\n", "\\n"),
             ("/q\r", "\\r"),
-            ("~other/q", "whole path"),
+            ("~other/q", "full path"),
         ] {
             let why = read(text, Some("/home/u")).unwrap_err();
             assert!(why.contains(part), "{why}");

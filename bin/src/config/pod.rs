@@ -50,7 +50,7 @@ fn name(text: &str) -> Result<(String, NodeId), String> {
         Some((set.to_owned(), NodeId(u64::from(ordinal.parse::<u32>().ok()?) + 1)))
     });
     parts.ok_or_else(|| {
-        format!("`{text}` is no pod of a StatefulSet: its name ends with its ordinal, as in quorate-0")
+        format!("`{text}` is not the name of a StatefulSet pod: the name must end with an ordinal, as in quorate-0")
     })
 }
 
@@ -76,7 +76,7 @@ impl Pod {
             .find(|key| layer.get(key).is_some_and(|it| !it.text.is_empty()))
         {
             return Err(Failure::usage(format!(
-                "{}{other} is given, and follows from kubernetes.pod: leave it out",
+                "{}{other} cannot be set together with kubernetes.pod, which determines it: remove the setting",
                 layer.blame(other)
             )));
         }
@@ -209,7 +209,9 @@ impl Pod {
     pub(crate) fn stateful_set(&self) -> Result<StatefulSet, Failure> {
         let [host, port] = ["KUBERNETES_SERVICE_HOST", "KUBERNETES_SERVICE_PORT"].map(|name| {
             std::env::var(name).map_err(|_| {
-                Failure::usage(format!("kubernetes.pod is given, and {name} is not set: every pod has it"))
+                Failure::usage(format!(
+                    "kubernetes.pod is set, but {name} is not: Kubernetes sets this variable in every pod"
+                ))
             })
         });
 
@@ -234,10 +236,10 @@ fn set_aside(directory: &Path, cluster: ClusterId, node: NodeId) -> Result<(), F
     let aside = directory.with_added_extension(format!("removed-{}", old.storage));
     std::fs::rename(directory, &aside).map_err(|error| {
         Failure::refused(format!(
-            "{} is of a removed member, and cannot be renamed: {error}",
+            "{} belongs to a removed member, and cannot be renamed: {error}",
             directory.display()
         ))
-        .with_next("delete the pod's volume, or let data_dir be a directory inside it")
+        .with_next("delete the pod's volume, or set data_dir to a subdirectory of the volume")
     })?;
 
     output::note(&format!("the data of the removed member is now in {}", aside.display()));

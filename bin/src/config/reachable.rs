@@ -13,7 +13,7 @@ pub(crate) fn doubts(layer: &Layer, settings: &ServerSettings) -> Result<Vec<Str
 
     for (port, address) in [("peer", &own.peer), ("client", &own.client)] {
         if names_no_machine(address) {
-            doubts.push(format!("members has {address}, which names no machine: write the address at which others reach this master, and give that one as listen.{port}"));
+            doubts.push(format!("members has the wildcard address {address}: use the address that others connect to, and set the wildcard address in listen.{port}"));
         }
     }
 
@@ -21,7 +21,7 @@ pub(crate) fn doubts(layer: &Layer, settings: &ServerSettings) -> Result<Vec<Str
     if let Some(tls) = TlsSettings::resolve(layer)?
         && !tls.serves(host)?
     {
-        doubts.push(format!("clients cannot call this master at {}: its certificate lacks {host}, so renew that with `quorate certs issue --renew --hosts`", own.client));
+        doubts.push(format!("clients cannot connect to this master at {}: its certificate lacks {host}, so renew it with `quorate certs issue --renew --hosts`", own.client));
     }
     Ok(doubts)
 }
@@ -41,7 +41,7 @@ pub(crate) fn check_ports(settings: &ServerSettings) -> Result<(), Failure> {
             && error.kind() != ErrorKind::AddrInUse
         {
             return Err(Failure::refused(format!("cannot listen at {address}: {error}"))
-                .with_next("name an address of this machine in `members`, or in [listen]"));
+                .with_next("use an address of this machine in `members`, or in [listen]"));
         }
     }
     Ok(())
@@ -51,7 +51,7 @@ pub(crate) fn check_ports(settings: &ServerSettings) -> Result<(), Failure> {
 pub(crate) fn check_directory(path: &Path) -> Result<(), Failure> {
     match path.ancestors().find(|above| above.exists()) {
         Some(found) if !found.is_dir() => {
-            Err(Failure::refused(format!("data_dir: {} is no directory", found.display())))
+            Err(Failure::refused(format!("data_dir: {} is not a directory", found.display())))
         }
         Some(_) | None => Ok(()),
     }

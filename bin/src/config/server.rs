@@ -48,46 +48,46 @@ impl Role for ServerRole {
     const COMMAND: &'static str = "quorate server";
     #[rustfmt::skip]
     const KEYS: &'static [Key] = &[
-        key("node", "node", "QUORATE_NODE", "ID", "Id of this master; one of the members"),
-        key("members", "members", "QUORATE_MEMBERS", "LIST", "The masters of a new cluster: 1=host:peerport/host:clientport,2=...; after the first start the data directory knows them"),
-        key("join", "join", "QUORATE_JOIN", "ADDRESSES", "Join the cluster of the masters at these client addresses, instead of founding one with `members`; `quorate member add` comes first"),
-        key("cluster_token", "cluster-token", "QUORATE_CLUSTER_TOKEN", "TEXT", "Tells two clusters with the same members apart; not a secret [default: empty]"),
-        key("data_dir", "data-dir", "QUORATE_DATA_DIR", "DIRECTORY", "Where the log and the snapshots are kept; a local disk"),
+        key("node", "node", "QUORATE_NODE", "ID", "Node ID of this master, which must be one of the members"),
+        key("members", "members", "QUORATE_MEMBERS", "LIST", "Initial members of a new cluster: 1=host:peerport/host:clientport,2=... After the first start, the member list is read from the data directory"),
+        key("join", "join", "QUORATE_JOIN", "ADDRESSES", "Join an existing cluster through these client addresses, instead of bootstrapping a cluster from `members`. Run `quorate member add` first"),
+        key("cluster_token", "cluster-token", "QUORATE_CLUSTER_TOKEN", "TEXT", "Token that distinguishes clusters with the same members. It is not a secret [default: empty]"),
+        key("data_dir", "data-dir", "QUORATE_DATA_DIR", "DIRECTORY", "Directory for the log and snapshots, which must be on a local disk"),
         metastore::KEYS[0], metastore::KEYS[1], metastore::KEYS[2], metastore::KEYS[3], metastore::KEYS[4], metastore::KEYS[5],
-        key("listen.peer", "listen-peer", "QUORATE_LISTEN_PEER", "ADDRESS", "Where to listen for other masters [default: the peer address of this member]"),
-        key("listen.client", "listen-client", "QUORATE_LISTEN_CLIENT", "ADDRESS", "Where to listen for clients and executors [default: the client address of this member]"),
-        key("listen.probes", "listen-probes", "QUORATE_LISTEN_PROBES", "ADDRESS", "Where to serve only probes and metrics, without TLS and without a login [default: nowhere]"),
-        key("insecure", "insecure", "QUORATE_INSECURE", "", "Listen on addresses other than loopback, although there is no TLS"),
+        key("listen.peer", "listen-peer", "QUORATE_LISTEN_PEER", "ADDRESS", "Address to listen on for other masters [default: this member's peer address]"),
+        key("listen.client", "listen-client", "QUORATE_LISTEN_CLIENT", "ADDRESS", "Address to listen on for clients and executors [default: this member's client address]"),
+        key("listen.probes", "listen-probes", "QUORATE_LISTEN_PROBES", "ADDRESS", "Additional address that serves only health probes and metrics, without TLS or authentication [default: none]"),
+        key("insecure", "insecure", "QUORATE_INSECURE", "", "Allow listening on non-loopback addresses without TLS"),
         tls::KEYS[0], tls::KEYS[1], tls::KEYS[2], tls::KEYS[3], tls::KEYS[4],
-        key("tls.require_certificates", "tls-require-certificates", "QUORATE_TLS_REQUIRE_CERTIFICATES", "", "Refuse the handshake of a client without a certificate; otherwise it gets probes, and all else with a password"),
-        key("auth.token", "auth-token", "QUORATE_AUTH_TOKEN", "TEXT", "simple, or for keys of your own jwt,sign-method=RS256,priv-key=FILE; the same on all masters [default: simple]"),
-        key("auth.token_ttl", "auth-token-ttl", "QUORATE_AUTH_TOKEN_TTL", "DURATION", "A simple token ends when it was not used for so long, a JWT so long after the login [default: 5m]"),
-        key("kubernetes.pod", "kubernetes-pod", "QUORATE_KUBERNETES_POD", "NAME", "The name of its pod in a StatefulSet, in the place of `node` and `members`; the members follow the number of replicas"),
-        key("kubernetes.addresses", "kubernetes-addresses", "QUORATE_KUBERNETES_ADDRESSES", "TEXT", "The addresses of each pod, with {} for its ordinal [default: SET-{}.SET:7702/SET-{}.SET:7701]"),
-        key("kubernetes.founders", "kubernetes-founders", "QUORATE_KUBERNETES_FOUNDERS", "NUMBER", "How many pods found the cluster; it stays when the set is scaled [default: 3]"),
-        key("kubernetes.account", "kubernetes-account", "QUORATE_KUBERNETES_ACCOUNT", "DIRECTORY", "The pod's service account [default: /var/run/secrets/kubernetes.io/serviceaccount]"),
-        key("timing.heartbeat", "timing-heartbeat", "QUORATE_TIMING_HEARTBEAT", "DURATION", "Time between two heartbeats of the leader [default: 50ms]"),
-        key("timing.election_min", "timing-election-min", "QUORATE_TIMING_ELECTION_MIN", "DURATION", "Shortest silence of the leader before a follower stands for election [default: 250ms]"),
-        key("timing.election_max", "timing-election-max", "QUORATE_TIMING_ELECTION_MAX", "DURATION", "Longest silence of the leader before a follower stands for election [default: 450ms]"),
-        key("timing.disk_stall", "timing-disk-stall", "QUORATE_TIMING_DISK_STALL", "DURATION", "A leader whose disk completes nothing for so long steps down if the other voters are much faster; no more than the longest election timeout less a heartbeat [default: 400ms, or one heartbeat if that is longer, but no more than this limit]"),
-        key("timing.request_timeout", "timing-request-timeout", "QUORATE_TIMING_REQUEST_TIMEOUT", "DURATION", "How long a request waits for a leader and a majority, 60s at most [default: 5s]"),
-        key("timing.read_lease_drift_ppm", "timing-read-lease-drift-ppm", "QUORATE_TIMING_READ_LEASE_DRIFT_PPM", "NUMBER", "Serve reads by leader lease: how far the clocks of two masters may drift apart, in parts per million; the same on all masters, as are the election timeouts, and never on machines that are suspended; 0 = confirm every read with a majority [default: 0]"),
-        key("executor.ttl", "executor-ttl", "QUORATE_EXECUTOR_TTL", "DURATION", "Lease of an executor: without contact to the leader it has ended its tasks after so long [default: 5s]"),
-        key("executor.grace", "executor-grace", "QUORATE_EXECUTOR_GRACE", "DURATION", "How much longer the masters wait before they start its tasks elsewhere [default: 2s]"),
-        key("executor.check", "executor-check", "QUORATE_EXECUTOR_CHECK", "DURATION", "How often an executor checks the end of its lease [default: 200ms]"),
-        key("executor.kill", "executor-kill", "QUORATE_EXECUTOR_KILL", "DURATION", "How long killing a task takes at most [default: 500ms]"),
-        key("executor.drift_ppm", "executor-drift-ppm", "QUORATE_EXECUTOR_DRIFT_PPM", "NUMBER", "How far the clocks of a master and an executor may drift apart, in parts per million [default: 1000]"),
-        key("value_memory", "value-memory", "QUORATE_VALUE_MEMORY", "SIZE", "Memory for the values of keys: the newest, and a cache of those on disk; 1MiB at least. The keys themselves take more [default: 64MiB]"),
-        key("snapshot_entries", "snapshot-entries", "QUORATE_SNAPSHOT_ENTRIES", "NUMBER", "Log entries between two snapshots; 0 = by size: when the log has grown by a quarter of `value_memory`, or by the size of the last snapshot if that is more [default: 0]"),
-        key("held_log", "held-log", "QUORATE_HELD_LOG", "SIZE", "A leader keeps its log for followers that are behind, and delays its next snapshot while it sends one, until the log has this size; 0 = it does not wait, unless a small snapshot_entries makes a follower need a second snapshot [default: 256MiB]"),
-        key("snapshot_rate", "snapshot-rate", "QUORATE_SNAPSHOT_RATE", "SIZE", "How much of snapshots a leader sends in a second, to all followers together; 0 = no limit [default: 64MiB]"),
-        key("disk.quota", "disk-quota", "QUORATE_DISK_QUOTA", "SIZE", "How large the data directory may become before the master counts as out of space, 256MiB at least; 0 = no quota [default: 0]"),
-        key("disk.reserve", "disk-reserve", "QUORATE_DISK_RESERVE", "SIZE", "How much must stay free on the file system; with less the master counts as out of space; 0 = nothing [default: 256MiB]"),
-        key("scrub.rate", "scrub-rate", "QUORATE_SCRUB_RATE", "SIZE", "How much a master reads in a second of files that it does not write any more, to find damage; 0 = nothing [default: 4MiB]"),
-        key("scrub.pause", "scrub-pause", "QUORATE_SCRUB_PAUSE", "DURATION", "Time between two rounds of that [default: 1h]"),
-        key("threads", "threads", "QUORATE_THREADS", "NUMBER", "Threads for connections and the master's own loop, besides those for its disk; more than one costs more for each request, and pays under heavy load [default: half of the processors, 4 at most]"),
-        key("record_tape", "record-tape", "QUORATE_RECORD_TAPE", "FILE", "Record all inputs of this master into this file, for the simulator to replay; it holds everything that clients store, and their new values stay in memory [default: off]"),
-        key("record_tape_limit", "record-tape-limit", "QUORATE_RECORD_TAPE_LIMIT", "SIZE", "Largest size of such a file; the recording ends there [default: 1GiB]"),
+        key("tls.require_certificates", "tls-require-certificates", "QUORATE_TLS_REQUIRE_CERTIFICATES", "", "Reject clients without a certificate during the TLS handshake. By default, these clients can use health probes and authenticate with a password"),
+        key("auth.token", "auth-token", "QUORATE_AUTH_TOKEN", "TEXT", "Type of authentication token: `simple`, or `jwt,sign-method=RS256,priv-key=FILE` to sign tokens with your own key. Use the same value on all masters [default: simple]"),
+        key("auth.token_ttl", "auth-token-ttl", "QUORATE_AUTH_TOKEN_TTL", "DURATION", "Lifetime of an authentication token. A simple token expires this long after its last use, and a JWT this long after it is issued [default: 5m]"),
+        key("kubernetes.pod", "kubernetes-pod", "QUORATE_KUBERNETES_POD", "NAME", "Name of this master's pod in a StatefulSet. Replaces `node` and `members`, and keeps the membership in sync with the replica count"),
+        key("kubernetes.addresses", "kubernetes-addresses", "QUORATE_KUBERNETES_ADDRESSES", "TEXT", "Template for each pod's peer and client addresses, in which {} stands for the pod's ordinal [default: SET-{}.SET:7702/SET-{}.SET:7701]"),
+        key("kubernetes.founders", "kubernetes-founders", "QUORATE_KUBERNETES_FOUNDERS", "NUMBER", "Number of pods that bootstrap the cluster. Do not change it when you scale the StatefulSet [default: 3]"),
+        key("kubernetes.account", "kubernetes-account", "QUORATE_KUBERNETES_ACCOUNT", "DIRECTORY", "Directory that contains the credentials of the pod's service account [default: /var/run/secrets/kubernetes.io/serviceaccount]"),
+        key("timing.heartbeat", "timing-heartbeat", "QUORATE_TIMING_HEARTBEAT", "DURATION", "Interval between the leader's heartbeats [default: 50ms]"),
+        key("timing.election_min", "timing-election-min", "QUORATE_TIMING_ELECTION_MIN", "DURATION", "Minimum time without contact from the leader before a follower starts an election [default: 250ms]"),
+        key("timing.election_max", "timing-election-max", "QUORATE_TIMING_ELECTION_MAX", "DURATION", "Maximum time without contact from the leader before a follower starts an election [default: 450ms]"),
+        key("timing.disk_stall", "timing-disk-stall", "QUORATE_TIMING_DISK_STALL", "DURATION", "A leader steps down if its disk stalls for this long and the other voters are much faster. The maximum is `election_max` minus `heartbeat` [default: 400ms, clamped between `heartbeat` and the maximum]"),
+        key("timing.request_timeout", "timing-request-timeout", "QUORATE_TIMING_REQUEST_TIMEOUT", "DURATION", "How long a request waits for a leader and a quorum. The maximum is 60s [default: 5s]"),
+        key("timing.read_lease_drift_ppm", "timing-read-lease-drift-ppm", "QUORATE_TIMING_READ_LEASE_DRIFT_PPM", "NUMBER", "Enable lease-based reads, assuming this maximum clock drift between masters in parts per million. All masters must use the same value and the same election timeouts. Unsafe on machines that can be suspended. With 0, every read is confirmed by a quorum [default: 0]"),
+        key("executor.ttl", "executor-ttl", "QUORATE_EXECUTOR_TTL", "DURATION", "Time to live of an executor's lease. An executor that cannot reach the leader stops its tasks within this time [default: 5s]"),
+        key("executor.grace", "executor-grace", "QUORATE_EXECUTOR_GRACE", "DURATION", "How long the masters wait after an executor's lease expires before they restart its tasks elsewhere [default: 2s]"),
+        key("executor.check", "executor-check", "QUORATE_EXECUTOR_CHECK", "DURATION", "Interval at which executors are assumed to check whether their lease has expired [default: 200ms]"),
+        key("executor.kill", "executor-kill", "QUORATE_EXECUTOR_KILL", "DURATION", "Maximum time that an executor is assumed to need to kill a task [default: 500ms]"),
+        key("executor.drift_ppm", "executor-drift-ppm", "QUORATE_EXECUTOR_DRIFT_PPM", "NUMBER", "Maximum clock drift between a master and an executor, in parts per million [default: 1000]"),
+        key("value_memory", "value-memory", "QUORATE_VALUE_MEMORY", "SIZE", "Memory for recently written values and for caching values from disk. Keys use additional memory. The minimum is 1MiB [default: 64MiB]"),
+        key("snapshot_entries", "snapshot-entries", "QUORATE_SNAPSHOT_ENTRIES", "NUMBER", "Number of log entries between snapshots. With 0, a snapshot is taken when the log has grown by a quarter of `value_memory` or by the size of the last snapshot, whichever is larger [default: 0]"),
+        key("held_log", "held-log", "QUORATE_HELD_LOG", "SIZE", "Maximum size of the log that a leader retains for lagging followers. Up to this size, the leader also postpones new snapshots while it is sending a snapshot. With 0, the leader waits only for a follower that needs a second snapshot because `snapshot_entries` is small [default: 256MiB]"),
+        key("snapshot_rate", "snapshot-rate", "QUORATE_SNAPSHOT_RATE", "SIZE", "Maximum bytes per second that a leader uses to send snapshots, in total for all followers. 0 means unlimited [default: 64MiB]"),
+        key("disk.quota", "disk-quota", "QUORATE_DISK_QUOTA", "SIZE", "The master is considered out of space when its data directory reaches this size. The minimum is 256MiB, and 0 disables the quota [default: 0]"),
+        key("disk.reserve", "disk-reserve", "QUORATE_DISK_RESERVE", "SIZE", "The master is considered out of space when its file system has less free space than this. 0 disables the check [default: 256MiB]"),
+        key("scrub.rate", "scrub-rate", "QUORATE_SCRUB_RATE", "SIZE", "Bytes per second at which a master reads its completed files in the background to detect corruption. 0 disables scrubbing [default: 4MiB]"),
+        key("scrub.pause", "scrub-pause", "QUORATE_SCRUB_PAUSE", "DURATION", "Pause between scrubbing passes [default: 1h]"),
+        key("threads", "threads", "QUORATE_THREADS", "NUMBER", "Number of threads for connections and the main loop, excluding disk threads. Additional threads use more CPU per request, but increase throughput under heavy load [default: half the number of CPUs, up to 4]"),
+        key("record_tape", "record-tape", "QUORATE_RECORD_TAPE", "FILE", "Record all of this master's inputs in this file, for replay in the simulator. The file contains all data that clients write, and new values stay in memory while recording is enabled [default: off]"),
+        key("record_tape_limit", "record-tape-limit", "QUORATE_RECORD_TAPE_LIMIT", "SIZE", "Recording stops when the `record_tape` file reaches this size [default: 1GiB]"),
         logs::FORMAT,
         logs::LEVEL,
     ];
@@ -135,10 +135,8 @@ pub(crate) fn data_dir(layer: &Layer) -> Result<PathBuf, Failure> {
     match layer.get("data_dir") {
         Some(setting) if !setting.text.is_empty() => Ok(PathBuf::from(&setting.text)),
         _ if layer.get("metastore").is_some_and(|it| !it.text.is_empty()) => Ok(PathBuf::new()),
-        Some(_) | None => {
-            Err(Failure::usage("data_dir is missing: a master must know where to keep its log")
-                .with_next("give --data-dir with a directory on a local disk"))
-        }
+        Some(_) | None => Err(Failure::usage("data_dir is missing: a master needs a directory for its log")
+            .with_next("pass --data-dir with a directory on a local disk")),
     }
 }
 
@@ -154,7 +152,7 @@ pub(crate) fn security(layer: &Layer) -> Result<Security, Failure> {
         (Some(tls), false) => tls.of_master(ClientAuth::CertificateOrPassword)?,
         (None, true) => {
             return Err(Failure::usage(
-                "tls.require_certificates is set, and there is no TLS: give tls.ca, tls.cert and tls.key",
+                "tls.require_certificates is set, but TLS is not configured: set tls.ca, tls.cert and tls.key",
             ));
         }
         (None, false) => Security::default(),
@@ -175,8 +173,12 @@ impl ServerSettings {
         let text = |text: &str| Ok(text.to_owned());
         let members = layer.read("members", Members::new(), parse_members)?;
         if members.is_empty() {
-            return Err(Failure::usage("members is missing: a master must know all masters of its cluster")
-                .with_next("give --members 1=127.0.0.1:7702/127.0.0.1:7701, or [members] in the file"));
+            return Err(Failure::usage(
+                "members is missing: a master needs the list of all masters in its cluster",
+            )
+            .with_next(
+                "pass --members 1=127.0.0.1:7702/127.0.0.1:7701, or add [members] to the configuration file",
+            ));
         }
 
         let node = node(layer)?;
@@ -232,7 +234,7 @@ impl ServerSettings {
             return Err(Failure::usage(
                 "value_memory has no effect with record_tape, which keeps new values in memory",
             )
-            .with_next("leave out one of them"));
+            .with_next("remove one of the two settings"));
         }
         check_loopback(layer, "listen.peer", &settings.listen_peer, settings.insecure)?;
         check_loopback(layer, "listen.client", &settings.listen_client, settings.insecure)?;
@@ -421,7 +423,7 @@ fn snapshot_rate(text: &str) -> Result<u64, String> {
     match size_or_0(text)? {
         rate if rate == 0 || rate >= SNAPSHOT_RATE_MIN => Ok(rate),
         _ => Err(format!(
-            "`{text}` is too slow for a follower to catch up: it must be at least 64KiB, or 0 for as fast as it takes it"
+            "`{text}` is too slow for a follower to catch up: it must be at least 64KiB, or 0 for no limit"
         )),
     }
 }
@@ -441,7 +443,7 @@ fn space(layer: &Layer) -> Result<SpaceLimits, Failure> {
     let quota = |text: &str| {
         size_or_0(text).and_then(|bytes| {
             let fits = bytes == 0 || bytes >= least;
-            if fits { Ok(bytes) } else { Err(format!("`{text}` is too small: files of the log are made ahead, so it must be at least {least}, or 0 for none")) }
+            if fits { Ok(bytes) } else { Err(format!("`{text}` is too small: log files are preallocated, so it must be at least {least}, or 0 for no quota")) }
         })
     };
 
@@ -462,7 +464,7 @@ fn check_disk_stall(timing: &Timing) -> Result<(), ConfigError> {
     let field = "timing.disk_stall";
     let value = timing.disk_stall;
     let most = disk_stall_max(timing.heartbeat, timing.election_max);
-    let why = "a leader whose disk hangs steps down within timing.election_max, at a heartbeat";
+    let why = "a leader checks its disk once per heartbeat, and must step down within timing.election_max if the disk hangs";
     if value > most { Err(ConfigError::TooLong { field, value, most, why }) } else { Ok(()) }
 }
 
@@ -477,7 +479,7 @@ fn unsafe_setting(layer: &Layer, error: &ConfigError) -> Failure {
         ConfigError::MemberCount { .. } => layer.blame("members"),
     };
     Failure::usage(format!("{blame}{error}"))
-        .with_next("correct the setting; `quorate server --help` names the defaults")
+        .with_next("correct the setting; `quorate server --help` lists the defaults")
 }
 
 #[cfg(test)]

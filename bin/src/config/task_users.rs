@@ -20,7 +20,8 @@ pub(super) fn resolve(layer: &Layer) -> Result<Option<TaskUsers>, Failure> {
 
     if users.is_none() && !projects.is_empty() {
         let why = format!("{}project_users is set, and task_users is not", layer.blame("project_users"));
-        return Err(Failure::usage(why).with_next("give task_users too, for the tasks of all other jobs"));
+        return Err(Failure::usage(why)
+            .with_next("also set task_users, which applies to the tasks of all other jobs"));
     }
     Ok(users)
 }
@@ -34,7 +35,9 @@ pub(super) fn require_private(host: &HostConfig, data_dir: &Path, layer: &Layer)
     for key in ["tls.key", "secrets_dir"] {
         layer.read(key, (), |path| {
             if is_open_to_others(Path::new(path), data_dir) {
-                return Err(format!("every user can read {path}, and so every task: run `chmod o= {path}`"));
+                return Err(format!(
+                    "every user can read {path}, so every task can read it too: run `chmod o= {path}`"
+                ));
             }
             Ok(())
         })?;

@@ -17,11 +17,11 @@ pub(crate) const DOMAIN: &str = "quorate";
 
 #[rustfmt::skip]
 pub(super) const KEYS: [Key; 5] = [
-    Key { name: "tls.ca", flag: "tls-ca", variable: "QUORATE_TLS_CA", value: "FILE", help: "Certificates of the authorities that it trusts; with the next two, all its connections have TLS" },
-    Key { name: "tls.cert", flag: "tls-cert", variable: "QUORATE_TLS_CERT", value: "FILE", help: "Its own certificate; all these files are read again when they change" },
-    Key { name: "tls.key", flag: "tls-key", variable: "QUORATE_TLS_KEY", value: "FILE", help: "The private key of that" },
-    Key { name: "tls.crl", flag: "tls-crl", variable: "QUORATE_TLS_CRL", value: "FILE", help: "Lists of revoked certificates [default: none]" },
-    Key { name: "tls.domain", flag: "tls-domain", variable: "QUORATE_TLS_DOMAIN", value: "NAME", help: "Certificates of masters have the DNS name master.NAME, and those of executors executor.NAME [default: quorate]" },
+    Key { name: "tls.ca", flag: "tls-ca", variable: "QUORATE_TLS_CA", value: "FILE", help: "File of trusted CA certificates. Set it together with `tls.cert` and `tls.key` to enable TLS" },
+    Key { name: "tls.cert", flag: "tls-cert", variable: "QUORATE_TLS_CERT", value: "FILE", help: "Certificate of this process. All TLS files are reloaded when they change" },
+    Key { name: "tls.key", flag: "tls-key", variable: "QUORATE_TLS_KEY", value: "FILE", help: "Private key for `tls.cert`" },
+    Key { name: "tls.crl", flag: "tls-crl", variable: "QUORATE_TLS_CRL", value: "FILE", help: "File of certificate revocation lists (CRLs) [default: none]" },
+    Key { name: "tls.domain", flag: "tls-domain", variable: "QUORATE_TLS_DOMAIN", value: "NAME", help: "Domain that identifies the cluster's certificates. Master certificates must contain the DNS name master.NAME, and executor certificates executor.NAME [default: quorate]" },
 ];
 
 impl From<TlsError> for Failure {
@@ -58,7 +58,9 @@ impl TlsSettings {
                 "{}{first} is given, and {missing} is missing",
                 layer.blame(first)
             ))
-            .with_next("TLS needs tls.ca, tls.cert and tls.key; `quorate certs create` makes them"));
+            .with_next(
+                "TLS needs tls.ca, tls.cert and tls.key; `quorate certs create` generates these files",
+            ));
         }
 
         let [files @ .., domain] = given;

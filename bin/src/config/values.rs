@@ -30,7 +30,7 @@ const MEMBER_FORM: &str = "1=host:peerport/host:clientport,2=...";
 pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
     let wrong = || {
         format!(
-            "`{text}` is no duration: write a number with a unit (us, ms, s, m, h, d, w), such as 500ms, 5s or 2m"
+            "`{text}` is not a duration: write a number with a unit (us, ms, s, m, h, d, w), such as 500ms, 5s or 2m"
         )
     };
 
@@ -117,7 +117,7 @@ pub(crate) fn one_of<T: Copy>(text: &str, what: &str, words: &[(&str, T)]) -> Re
     let found = words.iter().find(|(word, _)| word.eq_ignore_ascii_case(text.trim()));
     found.map(|(_, value)| *value).ok_or_else(|| {
         let words: Vec<&str> = words.iter().map(|(word, _)| *word).collect();
-        format!("`{text}` is no {what}: it must be {}", words.join(" or "))
+        format!("`{text}` is not a valid {what}: it must be {}", words.join(" or "))
     })
 }
 
@@ -155,7 +155,8 @@ pub(crate) fn parse_size(text: &str) -> Result<u64, String> {
     let lower = text.trim().to_ascii_lowercase();
     let digits = lower.find(|letter: char| !letter.is_ascii_digit() && letter != '.').unwrap_or(lower.len());
     let (number, unit) = lower.split_at(digits);
-    let right = "it must be a number of bytes of at least 1024, or such as 64KiB, 256MiB or 1GiB";
+    let right =
+        "it must be at least 1024 bytes, written as a number or with a unit, such as 64KiB, 256MiB or 1GiB";
 
     let shift = match unit.trim_start() {
         "" | "b" | "bytes" => 0,
@@ -165,7 +166,7 @@ pub(crate) fn parse_size(text: &str) -> Result<u64, String> {
         "tib" => 40,
         "k" | "kb" | "m" | "mb" | "g" | "gb" | "t" | "tb" => {
             return Err(format!(
-                "`{text}` is wrong: some take that unit for a power of 1000 and some of 1024: {right}"
+                "`{text}` is ambiguous, because the unit can mean a power of 1000 or of 1024: {right}"
             ));
         }
         _ => return Err(format!("`{text}` is wrong: {right}")),
@@ -182,7 +183,7 @@ pub(crate) fn parse_size(text: &str) -> Result<u64, String> {
 /// A message that shows a valid address.
 pub(crate) fn parse_address(text: &str, any_port: bool) -> Result<String, String> {
     let text = text.trim();
-    let wrong = || format!("`{text}` is no address: write host:port, such as 127.0.0.1:7701");
+    let wrong = || format!("`{text}` is not an address: write host:port, such as 127.0.0.1:7701");
     let (host, port) = text.rsplit_once(':').ok_or_else(wrong)?;
     let port: u16 = port.parse().map_err(|_| wrong())?;
 
@@ -231,7 +232,7 @@ pub(crate) fn parse_members(text: &str) -> Result<Members, String> {
     let mut members = Members::new();
     let mut taken: BTreeMap<String, u64> = BTreeMap::new();
     for part in text.split(',').map(str::trim).filter(|part| !part.is_empty()) {
-        let wrong = || format!("`{part}` is no member: write {MEMBER_FORM}");
+        let wrong = || format!("`{part}` is not a valid member: write {MEMBER_FORM}");
         let (id, addresses) = part.split_once('=').ok_or_else(wrong)?;
         let (peer, client) = addresses.split_once('/').ok_or_else(wrong)?;
         let id = parse_number(id.trim(), 1, u64::MAX).map_err(|why| format!("member id {why}"))?;
@@ -282,7 +283,7 @@ pub(crate) fn parse_lease_id(text: &str) -> Result<i64, String> {
     let id = u64::from_str_radix(text.trim(), 16).map(u64::cast_signed);
     id.map_err(|_| {
         format!(
-            "`{text}` is no id of a lease: write up to 16 hexadecimal digits, as `quorate lease list` does"
+            "`{text}` is not a lease ID: write up to 16 hexadecimal digits, as `quorate lease list` prints them"
         )
     })
 }
@@ -369,8 +370,8 @@ mod tests {
     fn wrong_members_are_named() {
         for (text, part) in [
             ("", "empty"),
-            ("1", "`1` is no member"),
-            ("1=a:1", "`1=a:1` is no member"),
+            ("1", "`1` is not a valid member"),
+            ("1=a:1", "`1=a:1` is not a valid member"),
             ("0=a:1/a:2", "member id `0`"),
             ("x=a:1/a:2", "member id `x`"),
             ("1=a/a:2", "member 1, peer address: `a`"),

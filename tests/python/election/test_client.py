@@ -132,7 +132,7 @@ def test_no_call_of_a_master_fails_at_a_hung_member_or_a_learner(etcd):
         put(master)
 
         said = master.running.output()
-        assert "learner" not in said and "asked again" not in said and "no answer" not in said, said
+        assert "learner" not in said and "retrying until" not in said and "no answer" not in said, said
         # What the hung member gets late does nothing.
         cable.whole.set()
         put(master)
@@ -187,7 +187,7 @@ def test_an_import_passes_a_member_that_hangs(etcd):
         store.etcdctl("put", "last", "write")
         copy.process.send_signal(signal.SIGINT)
         assert copy.process.wait(SOON) == 0
-        assert target.get("last")["value"] == "write" and "asked again" not in copy.output()
+        assert target.get("last")["value"] == "write" and "retrying until" not in copy.output()
 
 
 def test_a_candidate_that_may_only_read_says_so_once():

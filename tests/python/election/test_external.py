@@ -108,7 +108,7 @@ def test_a_snapshot_is_restored_into_an_etcd_and_keys_of_others_are_left_alone()
         store.etcdctl("put", "/mine/1/color", "red")
         refused(1, '"/mine/1/color" is not of a master', PROGRAM, "server", *flags, f"etcd://{store.address}/mine")
         assert store.etcdctl("get", "--prefix", "/mine").split() == ["/mine/1/color", "red"]
-        refused(2, "data_dir is for a master with a directory", PROGRAM, "server", *flags, "etcd://a:1", "--data-dir", "x")
+        refused(2, "data_dir applies only to a master", PROGRAM, "server", *flags, "etcd://a:1", "--data-dir", "x")
         pathlib.Path("q.toml").write_text(printed := run(PROGRAM, "server", *flags, "etcd://a:1/q", "--print-config").stdout)
         assert run(PROGRAM, "server", "--config", "q.toml", "--print-config").stdout == printed
 

@@ -119,13 +119,15 @@ def test_without_nohup_a_hangup_ends_the_command(store):
 def test_a_key_in_the_way_is_named_and_a_wait_can_be_limited(store):
     store.etcdctl("put", "app/color", "green")
     refused(
-        1, "app was not won within 1s: app/color holds it", *quorate(store, "lock", "app", "--wait", "1s", "--", "true")
+        1,
+        "app was not acquired within 1s: app/color holds it",
+        *quorate(store, "lock", "app", "--wait", "1s", "--", "true"),
     )
     refused(1, "nobody leads app: the key app/color", *quorate(store, "election", "leader", "app"))
     assert contenders(store, "app") == ["app/color"]
 
     waiter = store.start(*quorate(store, "lock", "app", "--", "true"))
-    waiter.says("app/color is of no contender")
+    waiter.says("app/color is not a contender")
     store.etcdctl("del", "app/color")
     assert waiter.process.wait(SOON) == 0
 

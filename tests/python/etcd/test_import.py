@@ -117,7 +117,7 @@ def test_an_import_fails_for_users_that_it_cannot_copy_unless_they_are_left_out(
         as_alice = (*importing(source, target)[:-1], "alice")
 
         refused = run(*as_alice, check=False)
-        assert refused.returncode == 1 and "needs root on both sides" in refused.stderr
+        assert refused.returncode == 1 and "root role on both clusters" in refused.stderr
         assert "imported" in run(*as_alice, "--without-users").stdout
 
 

@@ -235,7 +235,10 @@ def test_bad_input_is_named_with_its_line(flag, text, error):
 
 
 def test_no_report_overwrites_an_input():
-    has(run(PROGRAM, "simulate", *SHOP, "--html", "jobs/web.toml", check=False).stderr, "jobs/web.toml is read too")
+    has(
+        run(PROGRAM, "simulate", *SHOP, "--html", "jobs/web.toml", check=False).stderr,
+        "jobs/web.toml is also an input file",
+    )
 
 
 def test_a_cluster_and_its_backup_are_only_read_and_keep_their_secrets(monkeypatch):

@@ -104,7 +104,7 @@ def test_an_address_that_names_no_machine_and_a_full_disk():
         run("mount", "-t", "tmpfs", "-o", "size=3g", "tmpfs", "small")
         cluster.callback(run, "umount", "--lazy", "small")
         flags = ["--members", f"1={peer}/0.0.0.0:{master.port}", "--insecure", "--disk-reserve", "1GiB"]
-        cluster.spawn(PROGRAM, "server", "--node", 1, "--data-dir", "small/m", *flags).says("names no machine")
+        cluster.spawn(PROGRAM, "server", "--node", 1, "--data-dir", "small/m", *flags).says("wildcard address")
 
         finds(cluster, "address")
         for wrong in ("0.0.0.0:1", "http://127.0.0.1:1", peer):

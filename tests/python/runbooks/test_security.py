@@ -69,7 +69,7 @@ def test_a_renewal_keeps_kind_and_names_and_a_wrong_file_is_not_taken() -> None:
         cluster.as_written("certs issue certs master --renew")
         cluster("certs issue certs executor --renew")
         assert [names(f"certs/{name}.pem") for name in ("master", "executor")] == before
-        assert "a renewal keeps that" in cluster.tries("certs issue certs master --for user --renew").stderr
+        assert "cannot change the kind" in cluster.tries("certs issue certs master --for user --renew").stderr
 
         for machine in cluster.machines.values():
             with machine.reloading():

@@ -21,11 +21,11 @@ use tokio::time::{Instant, sleep};
 
 const EXAMPLES: &str = "\
 Examples:
-  Kill the leader of three masters on this machine, 20 times:
+  Start three masters on this machine, and kill the leader 20 times:
     quorate bench failover
-  And when it is asked to end?
+  Measure failover after a graceful shutdown of the leader:
     quorate bench failover --how terminate
-  And when it is cut off, so that nobody hears of it and nothing is reset?
+  Measure failover when the leader stops responding but its connections stay open:
     quorate bench failover --how freeze";
 
 const MASTERS: u64 = 3;
@@ -40,11 +40,11 @@ const MAX_LAG: u64 = 50;
 /// How the leader goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(in crate::cli) enum How {
-    /// SIGKILL: its connections are reset
+    /// Send SIGKILL, which resets the leader's connections
     Kill,
-    /// SIGTERM: it is asked to end
+    /// Send SIGTERM, which shuts the leader down gracefully
     Terminate,
-    /// SIGSTOP: it is silent, and its connections stay, as when a cable is cut
+    /// Send SIGSTOP, which leaves the leader's connections open but silent, as in a network partition
     Freeze,
 }
 
@@ -62,16 +62,16 @@ impl How {
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(in crate::cli) struct FailoverArgs {
-    /// How the leader goes
+    /// How to stop the leader
     #[arg(long, value_enum, default_value_t = How::Kill)]
     how: How,
-    /// Ask for timestamps instead of writing keys
+    /// Request timestamps instead of writing keys
     #[arg(long)]
     timestamps: bool,
-    /// How often
+    /// Number of failovers to measure
     #[arg(long, value_name = "NUMBER", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=1000))]
     rounds: u32,
-    /// Keep data and logs here [default: a temporary directory that is removed at the end]
+    /// Directory in which to keep data and logs [default: a temporary directory that is deleted on exit]
     #[arg(long, value_name = "DIRECTORY")]
     data_dir: Option<PathBuf>,
 }

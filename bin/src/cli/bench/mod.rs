@@ -21,19 +21,19 @@ use std::time::Duration;
 
 const EXAMPLES: &str = "\
 Examples:
-  How many keys a second can one client set, one after the other?
+  Measure the write throughput of one sequential client:
     quorate bench put
-  And 256 of them, over 16 connections, for half a minute?
+  Measure the write throughput of 256 clients on 16 connections, for 30 seconds:
     quorate bench put --clients 256 --duration 30s
-  How long do reads wait at 5,000 a second?
+  Measure read latency at 5,000 requests per second:
     quorate bench get --clients 64 --rate 5000
-  How many timestamps a second do 10,000 callers in one process get?
+  Measure timestamp throughput with 10,000 callers that share one connection:
     quorate bench timestamp --clients 10000 --connections 1
-  How many jobs a second can be submitted? They are canceled and deleted afterwards.
+  Measure job submission throughput. The jobs are canceled and deleted afterwards:
     quorate bench submit --clients 64 --count 5000
-  How many of Kubernetes' updates does an etcd take, or Quorate in its place, while 100 clients watch?
+  Measure Kubernetes-style updates with 100 watchers, against etcd or Quorate:
     quorate bench txn --api etcd --endpoints 127.0.0.1:2379 --clients 64 --watchers 100
-  How long do writes wait when a leader is killed?
+  Measure how long writes are unavailable after the leader is killed:
     quorate bench failover";
 
 /// The upper limit of `--clients`, `--connections`, `--watchers` and `--leases`.
@@ -76,31 +76,31 @@ enum Api {
     Etcd,
 }
 
-/// Measure a cluster.
+/// The subcommands of `quorate bench`.
 #[derive(Debug, Subcommand)]
 #[command(after_help = EXAMPLES)]
 pub(super) enum BenchCommand {
-    /// Set keys: each client asks, waits for the answer, and asks again
+    /// Benchmark writes. Each client waits for a response before it sends its next request
     Put(LoadArgs),
-    /// Read keys, linearizable
+    /// Benchmark reads, which are linearizable unless you pass --stale
     Get(LoadArgs),
-    /// Update keys as Kubernetes does, over etcd's API: compare the revision, put, or else read
+    /// Benchmark Kubernetes-style updates over the etcd API: put a key if its revision matches, and otherwise read it
     Txn(LoadArgs),
-    /// Read pages of 500 keys as Kubernetes does, over etcd's API
+    /// Benchmark Kubernetes-style list requests over the etcd API, with 500 keys per page
     List(LoadArgs),
-    /// Renew leases over etcd's API: each client has a lease and a stream of its own
+    /// Benchmark lease renewals over the etcd API. Each client has its own lease and stream
     KeepAlive(LoadArgs),
-    /// Submit jobs that no executor has room for
+    /// Benchmark job submission, with jobs that are too large to be placed on an executor
     Submit(LoadArgs),
-    /// Get timestamps; clients of one connection share requests
+    /// Benchmark timestamp allocation. Clients on the same connection share batched requests
     Timestamp(LoadArgs),
-    /// Get room for rows in segments of a collection
+    /// Benchmark row reservations in the segments of a collection
     Assign(LoadArgs),
-    /// Start three masters here, and measure how long writes wait when the leader goes
+    /// Start three local masters, and measure how long writes are unavailable when the leader fails
     Failover(FailoverArgs),
-    /// Answer every call at once and do nothing, to see what the machine and HTTP/2 alone allow
+    /// Run a server that responds immediately without doing any work, to measure the limits of the machine and HTTP/2
     Floor {
-        /// Where to listen, as HOST:PORT
+        /// Address to listen on, as HOST:PORT
         address: String,
     },
 }
@@ -156,56 +156,58 @@ async fn floor(address: &str) -> Result<(), Failure> {
 /// How a cluster is asked.
 #[derive(Debug, Args)]
 pub(super) struct LoadArgs {
-    /// How many clients ask at the same time
+    /// Number of concurrent clients
     #[arg(long, value_name = "NUMBER", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=i64::from(CLIENTS_MAX)))]
     clients: u32,
-    /// Connections, each with a session, that the clients share [default: one for each client, 16 at most]
+    /// Number of connections that the clients share. Each connection has its own session [default: one per client, up to 16]
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..=i64::from(CLIENTS_MAX)))]
     connections: Option<u32>,
-    /// For how long
+    /// Duration of the measurement
     #[arg(long, visible_alias = "for", value_name = "DURATION", default_value = "10s", value_parser = parse_duration)]
     duration: Duration,
-    /// Until so many were answered; the duration does not count then
+    /// Stop after this many responses, instead of after --duration
     #[arg(long, value_name = "NUMBER", conflicts_with = "duration", value_parser = clap::value_parser!(u64).range(1..))]
     count: Option<u64>,
-    /// Asked for so long before anything is measured
+    /// Time to send requests before the measurement starts
     #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = parse_duration)]
     warm_up: Duration,
-    /// Requests a second of all clients together, whether or not answers come; how long one waits is counted from when it
-    /// was due [default: as many as are answered]
+    /// Total requests per second across all clients. Latency is measured from each request's scheduled time, so it includes any
+    /// backlog [default: unlimited]
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(1..=10_000_000))]
     rate: Option<u64>,
-    /// Bytes of a value
+    /// Size of each value in bytes
     #[arg(long, visible_alias = "value", value_name = "BYTES", default_value_t = 256, value_parser = value_size)]
     value_size: usize,
-    /// Different keys
+    /// Number of distinct keys
     #[arg(long, value_name = "NUMBER", default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..=10_000_000))]
     key_space: u64,
-    /// Take the keys one after the other, and not at random
+    /// Access the keys sequentially instead of randomly
     #[arg(long)]
     in_order: bool,
-    /// Use the keys with this prefix, and leave them in the cluster; reads do not write them first [default: a new prefix]
+    /// Use keys with this prefix, and keep them afterwards. Read benchmarks then expect the keys to exist already [default: a new
+    /// prefix]
     #[arg(long, value_name = "TEXT", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     prefix: Option<String>,
-    /// Give each connection one of the endpoints, in turn; without this, all go to one that answers
+    /// Distribute the connections across the endpoints in round-robin order. By default, all connections use one available
+    /// endpoint
     #[arg(long)]
     spread: bool,
-    /// Read whatever the asked master has
+    /// Read each master's local state, which may be out of date, instead of making linearizable reads
     #[arg(long)]
     stale: bool,
-    /// With `etcd`, the endpoints may be those of a real etcd
+    /// API to use. With `etcd`, you can also benchmark a real etcd cluster
     #[arg(long, value_enum, ignore_case = true, default_value_t = Api::Quorate)]
     api: Api,
-    /// Clients that watch all keys meanwhile
+    /// Number of additional clients that watch all keys during the benchmark
     #[arg(long, value_name = "NUMBER", default_value_t = 0, value_parser = clap::value_parser!(u32).range(..=i64::from(CLIENTS_MAX)))]
     watchers: u32,
-    /// Leases that the keys are spread over; needs --api etcd
+    /// Attach the keys to this many leases. Requires --api etcd
     #[arg(long, value_name = "NUMBER", default_value_t = 0, value_parser = clap::value_parser!(u32).range(..=i64::from(CLIENTS_MAX)))]
     leases: u32,
-    /// Leave what was written in the cluster
+    /// Keep the benchmark's data in the cluster afterwards
     #[arg(long)]
     keep: bool,
-    /// Threads; with more than one, the connections are carried by others than the clients
+    /// Number of threads. With more than one, connection I/O runs on different threads than the clients
     #[arg(long, value_name = "NUMBER", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=256))]
     threads: u16,
 }
@@ -221,7 +223,7 @@ impl LoadArgs {
         match (self.api, kind) {
             (Api::Etcd, Kind::Submit | Kind::Timestamp | Kind::Assign) => {
                 return Err(Failure::usage(format!(
-                    "--api etcd has no {}: it goes with put, get and txn",
+                    "--api etcd does not support {}: use it with put, get, txn, list or keep-alive",
                     kind.name()
                 )));
             }

@@ -17,70 +17,71 @@ use serde_json::{Value, json};
 use std::{collections::BTreeMap, path::PathBuf};
 
 const EXAMPLES: &str = "\
-These are settings that the cluster keeps for your programs, not those of Quorate itself. A key is a path: /master/port, which may be \
-written as Master.Port.
+These commands manage settings that the cluster stores for your applications. They do not configure Quorate itself. A key is a \
+path such as /master/port, which you can also write as Master.Port.
 
 Examples:
-  Load all YAML files below a directory; what was set by hand stays:
+  Load all YAML files in a directory tree. Values that were set with `config set` are preserved:
     quorate config load configs/
-  Change one, and read it:
+  Set a value, and read it back:
     quorate config set proxy.timeout 5s
     quorate config get proxy.timeout
-  See all below a prefix, and follow their changes:
+  List the settings under a prefix, and watch them for changes:
     quorate config list proxy
     quorate config watch proxy";
 
-/// What can be done with the shared configuration.
+/// The subcommands of `quorate config`.
 #[derive(Debug, Subcommand)]
 #[command(after_help = EXAMPLES)]
 pub(super) enum ConfigCommand {
-    /// Load YAML files: all of them, or none
+    /// Load settings from YAML files in one atomic change
     #[command(after_help = EXAMPLES)]
     Load {
-        /// Files, or directories with .yaml and .yml files at any depth; of two with the same key, the later one counts
+        /// Files, or directories to search recursively for .yaml and .yml files. If two files set the same key, the later file
+        /// wins
         #[arg(required = true)]
         paths: Vec<PathBuf>,
-        /// Replace values that were set by hand, too
+        /// Also overwrite values that were set with `config set`
         #[arg(long)]
         overwrite: bool,
     },
-    /// Print the values of keys, one after the other; fails if one is missing
+    /// Print the values of one or more keys. Fails if any key is missing
     #[command(after_help = EXAMPLES)]
     Get {
-        /// The keys
+        /// Keys to read
         #[arg(required = true)]
         keys: Vec<String>,
     },
-    /// List the settings below a prefix
+    /// List the settings under a prefix
     #[command(after_help = EXAMPLES)]
     List {
-        /// The prefix
+        /// Key prefix to list
         #[arg(default_value = "/")]
         prefix: String,
     },
-    /// Set a value, which later loads leave alone
+    /// Set a value. Later loads preserve it, unless they use --overwrite
     #[command(after_help = EXAMPLES)]
     Set {
-        /// The key
+        /// Key to set
         key: String,
-        /// Its value
+        /// New value
         #[arg(allow_hyphen_values = true)]
         value: String,
     },
     /// Delete a setting
     #[command(after_help = EXAMPLES)]
     Delete {
-        /// The key
+        /// Key to delete
         #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
         key: String,
-        /// And all below it
+        /// Also delete all settings under the key
         #[arg(long)]
         prefix: bool,
     },
-    /// Print each change below a prefix as it comes
+    /// Watch the settings under a prefix, and print each change
     #[command(after_help = EXAMPLES)]
     Watch {
-        /// The prefix
+        /// Key prefix to watch
         #[arg(default_value = "/")]
         prefix: String,
         #[command(flatten)]

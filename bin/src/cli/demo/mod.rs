@@ -23,15 +23,15 @@ const AGENTS: u64 = 2;
 const TIMEOUT: Duration = Duration::from_secs(10);
 const EXAMPLES: &str = "\
 Examples:
-  Watch it, for about twenty seconds:
+  Run the job failover demo, which takes about twenty seconds:
     quorate demo
-  Watch rows being written into the segments of a vector database:
+  Watch rows being written to the segments of a vector database:
     quorate demo segments
-  Watch a file being copied by workers that are killed:
+  Watch a data migration continue while its workers are killed:
     quorate demo sources
-  Check the promises in a script, and read the figures:
+  Run the demo from a script, and extract a measurement:
     quorate demo -o json | jq .figures.leader_outage_ms
-  Keep the data and the logs of all processes, to look at them:
+  Keep the data and logs of all processes for inspection:
     quorate demo --keep";
 
 /// Starts three masters on loopback, kills the leader with SIGKILL while it is used, and checks that every promise was kept.
@@ -41,7 +41,7 @@ Examples:
 pub(crate) struct DemoArgs {
     #[command(subcommand)]
     what: Option<What>,
-    /// Keep the directory with the data and the logs of all processes
+    /// Keep the directory that contains the data and logs of all processes
     #[arg(long, global = true)]
     keep: bool,
 }
@@ -49,13 +49,13 @@ pub(crate) struct DemoArgs {
 /// What the cluster is used for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Subcommand)]
 enum What {
-    /// Run a job on two executors, and kill one of them as well [default]
+    /// Run a job on two executors, and kill the leader and one executor [default]
     #[command(after_help = EXAMPLES)]
     Jobs,
-    /// Write rows into segments, which fill, are sealed and flushed
+    /// Write rows to segments, and watch the segments being filled, sealed and flushed
     #[command(after_help = EXAMPLES)]
     Segments,
-    /// Copy a growing file with two workers, and kill each of them
+    /// Copy a growing file with two migration workers, and kill each worker in turn
     #[command(after_help = EXAMPLES)]
     Sources,
 }
@@ -87,7 +87,7 @@ pub(crate) async fn run(args: DemoArgs, format: Format) -> Result<(), Failure> {
     }
 
     summary.print(format)?;
-    if summary.ok() { Ok(()) } else { Err(Failure::refused("a promise was not kept: see the summary")) }
+    if summary.ok() { Ok(()) } else { Err(Failure::refused("a guarantee was violated: see the summary")) }
 }
 
 async fn play(
@@ -111,5 +111,5 @@ fn explain(failure: Failure, directory: &Directory) -> Failure {
     if directory.is_kept() || failure.next.is_some() {
         return failure;
     }
-    failure.with_next("run `quorate demo --keep`, and look at the logs in the directory that it names")
+    failure.with_next("run `quorate demo --keep`, and check the logs in the directory that it prints")
 }

@@ -61,7 +61,7 @@ impl Given {
                 .map_or_else(|| (flag, arguments.next_if(is_value)), |it| (it.0, Some(it.1.to_owned())));
 
             if flag == word || !(name.starts_with("experimental-") || treatment(name).is_some()) {
-                return Err(Failure::usage(format!("`{word}` is no flag of etcd"))
+                return Err(Failure::usage(format!("`{word}` is not an etcd flag"))
                     .with_next("see `quorate etcd --help`"));
             }
             if text.is_none() && treatment(name) == Some(Treatment::Honoured) && !is_switch(name) {
@@ -97,7 +97,7 @@ impl Given {
             Treatment::Honoured | Treatment::Meaningless(_) | Treatment::Missing(_) => None,
         };
         match wanted.find_map(|(name, it)| Some((&it.origin, refusal(name)?))) {
-            Some((origin, why)) => Err(Failure::usage(format!("{origin} cannot be honoured: {why}"))),
+            Some((origin, why)) => Err(Failure::usage(format!("{origin} is not supported: {why}"))),
             None => Ok(()),
         }
     }
@@ -195,10 +195,10 @@ mod tests {
     #[test]
     fn what_is_misspelled_or_would_be_unsafe_to_ignore_is_refused() {
         for (line, said) in [
-            ("--data-dri d", "`--data-dri` is no flag"),
-            ("name", "`name` is no flag"),
+            ("--data-dri d", "`--data-dri` is not an etcd flag"),
+            ("name", "`name` is not an etcd flag"),
             ("--name --pre-vote", "--name needs a value"),
-            ("--discovery-srv example.org", "name the members with --initial-cluster"),
+            ("--discovery-srv example.org", "list the members in --initial-cluster"),
         ] {
             assert!(read(line).unwrap_err().contains(said), "{line}");
         }

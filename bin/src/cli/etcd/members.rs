@@ -46,7 +46,7 @@ pub(super) fn initial_cluster(given: &Given) -> Result<BTreeMap<String, String>,
         for part in text.split(',').map(str::trim).filter(|part| !part.is_empty() && !part.starts_with('=')) {
             let (name, url) = part
                 .split_once('=')
-                .ok_or_else(|| format!("`{part}` is no member: write NAME=http://HOST:PORT"))?;
+                .ok_or_else(|| format!("`{part}` is not a valid member: write NAME=http://HOST:PORT"))?;
             all.entry(name).or_default().push(url);
         }
 
@@ -126,7 +126,7 @@ pub(super) async fn find(
     let next = if why == lost {
         REPLACE
     } else {
-        "run `etcdctl member add` first; Quorate joins only members that are Quorate as well"
+        "run `etcdctl member add` first; Quorate can join only a cluster whose members also run Quorate"
     };
     Err(Failure::refused(format!("the cluster cannot be joined: {why}")).with_next(next))
 }

@@ -175,20 +175,21 @@ fn warn<'a>(given: &Given, addresses: impl Iterator<Item = &'a Address>) {
 
 fn help() -> Result<(), Failure> {
     output::line(
-        "Run one master with etcd's flags, its ETCD_ variables or its configuration file\n\nUsage: quorate etcd [FLAGS]\n",
+        "Run one master with etcd's flags, ETCD_ variables or configuration file\n\nUsage: quorate etcd [FLAGS]\n",
     )?;
     output::line(&format!(
-        "  --{:<32}rehearse the swap with the other flags, while etcd runs; it changes nothing",
+        "  --{:<32}Check whether Quorate can take over from this etcd member, without changing anything",
         "check"
     ))?;
     for (name, default, meaning) in HONOURED {
-        let default = if default.is_empty() { String::new() } else { format!(" [{default}]") };
+        let default = if default.is_empty() { String::new() } else { format!(" [default: {default}]") };
         output::line(&format!("  --{name:<32}{meaning}{default}"))?;
     }
     output::line(
-        "\nFlags for discovery are refused in a new cluster. etcd's others have no effect, and are named at the start.\n\
-         The QUORATE_ variables of `quorate server` count as well, but for TLS, tokens and Kubernetes.\n\n\
-         Examples:\n  A single member at localhost:2379:\n    quorate etcd --data-dir ./one",
+        "\nDiscovery flags are rejected in a new cluster. All other etcd flags are ignored, with a warning at startup.\n\
+         The QUORATE_ variables of `quorate server` also apply, except those for TLS, tokens and Kubernetes.\n\n\
+         Examples:\n  Start a single member at localhost:2379:\n    quorate etcd --data-dir ./one\n  \
+         Check a running etcd member before you replace its binary:\n    quorate etcd --check --config-file /etc/etcd/etcd.yml",
     )
 }
 
@@ -237,7 +238,7 @@ fn limits(given: &Given) -> Result<pb::KeyLimits, Failure> {
     let quota_bytes = given.parse("quota-backend-bytes", |text| match text.parse::<i64>() {
         Ok(0) => Ok(QUOTA_BYTES),
         Ok(bytes) => Ok(bytes.try_into().unwrap_or(0)),
-        Err(_) => Err(format!("`{text}` is no number of bytes")),
+        Err(_) => Err(format!("`{text}` is not a number of bytes")),
     })?;
 
     let asked = given.parse("max-txn-ops", |text| parse_number(text, 1, u64::MAX))?;

@@ -18,16 +18,16 @@ use std::{collections::BTreeMap, iter};
 #[derive(Debug, Args)]
 #[group(conflicts_with_all = ["node", "members", "cluster_token"])]
 pub(crate) struct RestoreFlags {
-    /// For `quorate etcd`, in the place of --node: the name of this member
+    /// Name of this member, for a cluster that runs `quorate etcd`. Replaces --node
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
-    /// In the place of --members: NAME=URL of all members, by commas
+    /// Comma-separated NAME=URL pairs for all members. Replaces --members
     #[arg(long, value_name = "LIST")]
     initial_cluster: Option<String>,
-    /// Where other members reach this one, unless --initial-cluster says it
+    /// Peer URLs of this member, used if --initial-cluster is not set
     #[arg(long, value_name = "LIST")]
     initial_advertise_peer_urls: Option<String>,
-    /// In the place of --cluster-token
+    /// Cluster token, as in etcd. Replaces --cluster-token
     #[arg(long, value_name = "TEXT")]
     initial_cluster_token: Option<String>,
 }

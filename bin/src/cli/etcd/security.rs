@@ -85,7 +85,7 @@ fn options(given: &Given) -> Result<TlsOptions, Failure> {
     let offered = Vec::from_iter(asked.iter().filter_map(|name| find(name)).map(|it| (*it).to_owned()));
     if !asked.is_empty() && offered.is_empty() && options.versions == Versions::Tls12 {
         return Err(Failure::usage(format!(
-            "--cipher-suites has none that is offered: use {}",
+            "--cipher-suites contains no supported cipher suite: use {}",
             known.join(", ")
         )));
     }
@@ -234,7 +234,7 @@ pub(super) fn warnings(given: &Given) -> Vec<String> {
         ["trusted-ca-file", "peer-trusted-ca-file"].map(|name| std::fs::read(given.text(name)).ok());
     if peers.is_some() && clients == peers && allowed_names(given, "peer") == Ok(None) {
         warnings.push(
-            "clients and peers have one authority, so any client's certificate lets it act as a member: set --peer-cert-allowed-cn"
+            "clients and peers share a CA, so any client's certificate lets it act as a member: set --peer-cert-allowed-cn"
                 .to_owned(),
         );
     }

@@ -327,6 +327,6 @@ fn two_histories(directory: &Path) -> Failure {
     let directory = directory.display();
     Failure::refused(format!("{directory} holds Quorate's data, and other data of etcd: etcd has run here since, or was restored here"))
         .with_next(format!(
-            "to keep Quorate's, move {directory}/member away; to keep etcd's, move all else in {directory} away, on every member"
+            "to keep Quorate's data, move {directory}/member away; to keep etcd's data, move everything else in {directory} away, on every member"
         ))
 }

@@ -12,90 +12,92 @@ use std::{
 /// The most seeds of one search.
 const SEEDS: u64 = 10_000_000;
 
-const BEGINNING: &str = "Where it begins";
-const EVENTS: &str = "What happens";
-const JUDGING: &str = "What is expected";
+const BEGINNING: &str = "Initial state";
+const EVENTS: &str = "Events";
+const JUDGING: &str = "Expectations";
 const REPORTS: &str = "Reports";
 const EXAMPLES: &str = "\
-A file of the fleet is TOML, YAML or JSON. The least one:
+A fleet file describes the machines in TOML, YAML or JSON. For example:
     machines = [{ name = \"a\", count = 3, slots = 4, labels = { zone = \"a\" } }]
 
-MACHINES are names with commas between them, or conditions on labels as in a job file.
+MACHINES is a comma-separated list of machine names, or of label constraints as in a job file.
 
 Examples:
-  Lose a zone:
+  Check that the service web keeps two healthy tasks if a zone is lost:
     quorate simulate jobs/ --fleet fleet.toml --lose zone=a --expect 'web keeps 2'
-  See what a drain would do to the running cluster:
+  Preview the effect of a drain on the running cluster:
     quorate simulate --cluster --drain node-3
-  Lose any two machines during a deploy:
+  Try 1,000 random ways of losing two machines during a deployment:
     quorate simulate jobs/ --fleet fleet.toml --apply next/web.toml --seeds 1000 --budget 'lose 2 machines' --expect 'web keeps 2'
 
-It ends with 1 if an expectation is missed.";
+The exit code is 1 if any expectation is not met.";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES, group(ArgGroup::new("machines").args(["fleet", "backup", "cluster"]).multiple(true).required(true)))]
 pub(crate) struct SimulateArgs {
-    /// Job files, or folders of them; they run before the story begins
+    /// Job files, or directories of job files, to run before the scenario starts
     #[arg(value_name = "JOBS", help_heading = BEGINNING)]
     pub(super) jobs: Vec<PathBuf>,
-    /// The machines and projects, and how long tasks take
+    /// Fleet file that describes the machines, projects and task timings
     #[arg(long, value_name = "FILE", help_heading = BEGINNING)]
     pub(super) fleet: Option<PathBuf>,
-    /// Begin with the cluster of this backup
+    /// Start from the cluster state in this backup
     #[arg(long, value_name = "FILE", help_heading = BEGINNING)]
     pub(super) backup: Option<PathBuf>,
-    /// Begin with the running cluster, which is only read
+    /// Start from the state of the running cluster, without modifying that cluster
     #[arg(long, conflicts_with = "backup", help_heading = BEGINNING)]
     pub(super) cluster: bool,
 
-    /// These machines die
+    /// Crash these machines
     #[arg(long, value_name = "MACHINES", help_heading = EVENTS)]
     lose: Vec<String>,
-    /// These machines run on, but do not reach the masters
+    /// Disconnect these machines from the masters, while they keep running
     #[arg(long, value_name = "MACHINES", help_heading = EVENTS)]
     cut: Vec<String>,
-    /// These machines are drained
+    /// Drain these machines
     #[arg(long, value_name = "MACHINES", help_heading = EVENTS)]
     drain: Vec<String>,
-    /// These spare machines start
+    /// Start these spare machines
     #[arg(long, value_name = "MACHINES", help_heading = EVENTS)]
     add: Vec<String>,
-    /// No master answers for so long
+    /// Make all masters unavailable for this duration
     #[arg(long, value_name = "DURATION", help_heading = EVENTS)]
     masters_away: Option<String>,
-    /// This job file or folder is applied
+    /// Apply this job file, or directory of job files
     #[arg(long, value_name = "JOBS", help_heading = EVENTS)]
     apply: Vec<String>,
-    /// The same, but each task of the new version fails
+    /// Like --apply, but every task of the new version fails
     #[arg(long, value_name = "JOBS", help_heading = EVENTS)]
     apply_failing: Vec<String>,
-    /// This scheduled job is run
+    /// Start a run of this scheduled job
     #[arg(long, value_name = "ID", help_heading = EVENTS)]
     run: Vec<String>,
-    /// Events at their times, and expectations; the events of flags all happen at the beginning
+    /// Scenario file with timed events and expectations. Events that you pass as flags all happen at the start
     #[arg(long, value_name = "FILE", help_heading = EVENTS)]
     pub(super) story: Option<PathBuf>,
-    /// How long the story is played [default: until the cluster is at rest]
+    /// Amount of time to simulate [default: until the cluster is stable]
     #[arg(long, value_name = "DURATION", value_parser = parse_time, help_heading = EVENTS)]
     pub(super) duration: Option<Duration>,
 
-    /// Such as 'web keeps 2', '* is whole within 30s', 'nothing is preempted' or 'nothing waits'; can be repeated
+    /// Expectation to check, such as 'web keeps 2', '* is whole within 30s', 'nothing is preempted' or 'nothing waits'. Can be
+    /// repeated
     #[arg(long, value_name = "PHRASE", help_heading = JUDGING)]
     pub(super) expect: Vec<String>,
-    /// Search: play the story so often, each time with other failures of the budget
+    /// Run the scenario this many times, each time with different random failures from --budget
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u64).range(1..=SEEDS), help_heading = JUDGING)]
     pub(super) seeds: Option<u64>,
-    /// Such as 'lose 2 machines', 'cut 1 zone for 30s', 'drain 1 rack' or 'masters away 10s'; can be repeated
+    /// Random failures to inject, such as 'lose 2 machines', 'cut 1 zone for 30s', 'drain 1 rack' or 'masters away 10s'. Can be
+    /// repeated
     #[arg(long, value_name = "PHRASE", requires = "seeds", help_heading = JUDGING)]
     pub(super) budget: Vec<String>,
 
-    /// Write the shortest story of a miss, for --story
+    /// Save the shortest scenario that fails an expectation, so that you can replay it with --story
     #[arg(long, value_name = "FILE", requires = "seeds", help_heading = REPORTS)]
     pub(super) save: Option<PathBuf>,
-    /// Write a page that plots the healthy tasks over time
+    /// Write an HTML report that plots the number of healthy tasks over time
     #[arg(long, value_name = "FILE", help_heading = REPORTS)]
     pub(super) html: Option<PathBuf>,
-    /// Write the expectations as JUnit's test cases
+    /// Write a JUnit XML report with one test case for each expectation
     #[arg(long, value_name = "FILE", help_heading = REPORTS)]
     pub(super) junit: Option<PathBuf>,
 }
@@ -128,7 +130,7 @@ impl SimulateArgs {
     pub(super) fn check(&self, job_files: &[PathBuf], shared: &Shared) -> Result<(), Failure> {
         if shared.endpoints.is_some() && !self.cluster {
             return Err(
-                Failure::usage("--endpoints is given, but no cluster is read").with_next("add --cluster")
+                Failure::usage("--endpoints has no effect without --cluster").with_next("add --cluster")
             );
         }
 
@@ -139,7 +141,7 @@ impl SimulateArgs {
         for report in [&self.save, &self.html, &self.junit].into_iter().flatten() {
             if inputs.iter().any(|input| files::is_same(input, report)) {
                 return Err(Failure::usage(format!(
-                    "{} is read too: write to another file",
+                    "{} is also an input file: write to another file",
                     report.display()
                 )));
             }

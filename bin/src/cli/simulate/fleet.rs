@@ -75,7 +75,9 @@ fn all_machines(field: &Field<'_>, path: &Path) -> Vec<Machine> {
 fn machine(item: &Field<'_>, keys: &Keys<'_>, path: &Path) -> Machine {
     let name = keys.get("name").parsed(|text| match JobId::parse(text) {
         Some(_) => Ok(text.to_owned()),
-        None => Err(format!("`{text}` is no name: it must be at most 63 letters, digits, _, - and .")),
+        None => {
+            Err(format!("`{text}` is not a valid name: it must be at most 63 letters, digits, _, - and ."))
+        }
     });
     if !keys.get("name").is_text() {
         item.fail("name is missing: every machine needs one");

@@ -28,10 +28,17 @@ const FLAGS: &str = "advertise-client-urls auth-token auth-token-ttl auto-compac
 
 const INTRODUCTION: &str = "# etcd's flags
 
-This page is for operators who check their settings before they [swap the program](../guides/replacing-etcd.md). It says what `quorate etcd` does with each flag
-of etcd 3.4 to 3.7. The same holds for a flag's `ETCD_…` variable, for its key in a `--config-file`, and for its form with `experimental-`.
-A test makes this page from the code.
+This page shows how `quorate etcd` handles each flag of etcd 3.4 to 3.7. Check your configuration against it before you
+[replace etcd](../guides/replacing-etcd.md). Each entry also applies to the flag's `ETCD_…` variable, its key in a `--config-file`,
+and its `experimental-` form.
+
+The page is generated from the source code.
 ";
+
+const REJECTED: &str = "Rejected flags\n\nA member does not start if any of these flags is set.";
+const UNSUPPORTED: &str = "Unsupported flags\n\nA member ignores these flags, and logs a warning at startup.";
+const NOT_APPLICABLE: &str = "Flags that do not apply\n\n\
+    These flags tune etcd's internals. A member ignores them, and logs a warning at startup.";
 
 /// A table of the flags for which `reason` has a text. Those with the same text share a row.
 fn table(heading: &str, column: &str, reason: fn(Treatment) -> Option<&'static str>) -> String {
@@ -47,28 +54,35 @@ fn table(heading: &str, column: &str, reason: fn(Treatment) -> Option<&'static s
         rows.into_iter().map(|(reason, flags)| format!("| {} | {reason} |\n", flags.join(", "))),
     );
     rows.sort();
-    format!("\n## {heading}\n\n| flags | {column} |\n|---|---|\n{}", rows.concat())
+    format!("\n## {heading}\n\n| Flags | {column} |\n|---|---|\n{}", rows.concat())
 }
 
 fn page() -> String {
     let mut page = INTRODUCTION.to_owned();
-    page += &table("Refused: the member does not start", "what to do", |it| match it {
+    page += &table(REJECTED, "What to do", |it| match it {
         Treatment::Refused(advice) => Some(advice),
         _ => None,
     });
-    page += &table("Not honoured: the member starts, and logs a warning", "instead", |it| match it {
+    page += &table(UNSUPPORTED, "Behavior in Quorate", |it| match it {
         Treatment::Missing(instead) => Some(instead),
         _ => None,
     });
-    page += &table("Without a meaning here: the same warning", "why", |it| match it {
+    page += &table(NOT_APPLICABLE, "Reason", |it| match it {
         Treatment::Meaningless(why) => Some(why),
         _ => None,
     });
 
-    page += "\n## Honoured\n\n| flag | default | meaning |\n|---|---|---|\n";
+    page += "\n## Supported flags\n\n| Flag | Default | Description |\n|---|---|---|\n";
     for (name, default, meaning) in HONOURED {
-        let default = if default.is_empty() { String::new() } else { format!("`{default}`") };
-        writeln!(page, "| `--{name}` | {default} | {meaning} |").unwrap();
+        let (meaning, default) = match meaning.split_once(" [default: ") {
+            Some((meaning, described)) => (meaning, described.trim_end_matches(']').to_owned()),
+            None if default.is_empty() => (meaning, String::new()),
+            None => (meaning, format!("`{default}`")),
+        };
+        let meaning = meaning
+            .split(' ')
+            .map(|word| if word.starts_with("--") { format!("`{word}`") } else { word.to_owned() });
+        writeln!(page, "| `--{name}` | {default} | {} |", Vec::from_iter(meaning).join(" ")).unwrap();
     }
     page
 }

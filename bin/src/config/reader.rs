@@ -18,11 +18,15 @@ pub(crate) struct Findings {
     pub(crate) without_effect: Vec<String>,
 }
 
+/// A key of another program's files: the table that it is written in, its names separated by `|`, and advice for its user.
+pub(crate) type ForeignKey = (&'static str, &'static str, &'static str);
+
 /// A value of the document. A value that is absent or wrong reads as the default of its type.
 pub(crate) struct Field<'a> {
     path: String,
     node: Option<&'a Node>,
     findings: &'a RefCell<Findings>,
+    foreign_keys: &'static [ForeignKey],
 }
 
 /// The keys of a mapping. A key that nobody asks for is an error.
@@ -63,15 +67,33 @@ impl<'a> Keys<'a> {
 impl<'a> Field<'a> {
     pub(crate) fn new(path: String, node: Option<&'a Node>, findings: &'a RefCell<Findings>) -> Self {
         findings.borrow_mut().lines.extend(node.map(|node| (path.clone(), node.line)));
-        Self { path, node, findings }
+        Self { path, node, findings, foreign_keys: &[] }
+    }
+
+    /// Gives advice for these unknown keys, here and in all nested values.
+    pub(crate) fn with_foreign_keys(self, foreign_keys: &'static [ForeignKey]) -> Self {
+        Self { foreign_keys, ..self }
+    }
+
+    fn nested(&self, path: String, node: Option<&'a Node>) -> Self {
+        Self::new(path, node, self.findings).with_foreign_keys(self.foreign_keys)
     }
 
     fn below(&self, key: &str, node: Option<&'a Node>) -> Self {
-        Self::new(
-            if self.path.is_empty() { key.to_owned() } else { format!("{}.{key}", self.path) },
-            node,
-            self.findings,
-        )
+        self.nested(if self.path.is_empty() { key.to_owned() } else { format!("{}.{key}", self.path) }, node)
+    }
+
+    /// Advice for an unknown key of this mapping, whose valid keys are `known`.
+    fn advice(&self, name: &str, known: &[&str]) -> String {
+        let table = self.path.split('[').next().unwrap_or_default();
+        let is_it =
+            |(own, names, _): &&ForeignKey| *own == table && names.split('|').any(|it| is_same(name, it));
+
+        match (self.foreign_keys.iter().find(is_it), nearest(name, known.iter().copied())) {
+            (Some((.., advice)), _) => (*advice).to_owned(),
+            (None, Some(key)) => format!("is it `{key}`?"),
+            (None, None) => format!("the keys here are {}", known.join(", ")),
+        }
     }
 
     /// The line of the value; the first one if it is absent.
@@ -144,10 +166,7 @@ impl<'a> Field<'a> {
 
         let known = keys.asked.into_inner();
         for (name, node) in self.map().filter(|(name, _)| !known.iter().any(|key| is_same(name, key))) {
-            let hint = nearest(name, known.iter().copied()).map_or_else(
-                || format!("the keys here are {}", known.join(", ")),
-                |key| format!("is it `{key}`?"),
-            );
+            let hint = self.advice(name, &known);
             self.below(name, Some(node)).fail(&format!("there is no such key; {hint}"));
         }
         Some(read)
@@ -172,7 +191,7 @@ impl<'a> Field<'a> {
         items
             .into_iter()
             .enumerate()
-            .map(|(at, node)| read(&Self::new(format!("{}[{at}]", self.path), Some(node), self.findings)))
+            .map(|(at, node)| read(&self.nested(format!("{}[{at}]", self.path), Some(node))))
             .collect()
     }
 

@@ -1,10 +1,10 @@
 //! The commands for jobs that are described in files.
 
 use super::{
-    Named, checked_id,
+    Named, checked_id, examples,
     fields::Fields,
     file::{self, JobFile, Kept},
-    read, show, watch,
+    folders, mistakes, read, show, watch,
 };
 use crate::{
     cluster::{self, Client},
@@ -27,124 +27,125 @@ use std::{collections::BTreeSet, path::PathBuf, time::Duration};
 const POLL: Duration = Duration::from_millis(200);
 /// How many upcoming runs of a schedule a plan shows.
 const RUNS: usize = 3;
-const EXAMPLES: &str = "\
-A file is TOML, YAML or JSON. The least one:
-    id = \"hello\"
-    command = [\"echo\", \"hello\"]
-
-Examples:
-  See whether a file is right, and what it would change:
-    quorate job check web.toml
-    quorate job plan web.toml
-  Start the job or change it, and wait for that:
-    quorate job apply web.toml --watch
-  Stop all tasks of a service, and have three again:
-    quorate job scale web 0 --watch
-    quorate job scale web 3 --watch
-  Go back to the version before:
-    quorate job rollback web --watch
-  Run a scheduled job now; let it rest for a while:
-    quorate job run nightly --watch
-    quorate job pause nightly
-    quorate job resume nightly
-  Run a batch job again, for another day; start the tasks of a service anew:
-    quorate job run import --set DAY=2026-01-31 --watch
-    quorate job restart web --watch";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ApplyCommand {
-    /// Check files, and whether the executors have what they ask for
-    #[command(after_help = EXAMPLES)]
+    /// Validate job files, and check that the executors can run the jobs
+    #[command(after_help = examples::CHECK)]
     Check {
         #[command(flatten)]
         files: Files,
-        /// Ask no cluster
+        /// Validate only the files, without contacting a cluster
         #[arg(long)]
         offline: bool,
     },
-    /// Show what `apply` would change
-    #[command(after_help = EXAMPLES)]
+    /// Preview the changes that applying job files would make
+    #[command(after_help = examples::PLAN)]
     Plan(Files),
-    /// Create the jobs of files, or change them; the tasks of a service are replaced a few at a time
-    #[command(after_help = EXAMPLES)]
+    /// Create or update jobs from job files
+    #[command(after_help = examples::APPLY)]
     Apply {
         #[command(flatten)]
         files: Files,
-        /// Wait until a service runs in this version, or a batch job has ended; fails otherwise
+        /// Wait until each service is online in its new version and each batch job has ended; exit with code 1 if a job or an update fails
         #[arg(long)]
         watch: bool,
-        /// Replace running tasks although there are warnings
+        /// Start a rolling update even if the plan has warnings
         #[arg(long)]
         force: bool,
     },
-    /// Give a service another number of tasks; the next `apply` sets that of its file again
-    #[command(after_help = EXAMPLES)]
+    /// Change the number of tasks of a service
+    #[command(after_help = examples::SCALE)]
     Scale {
         #[command(flatten)]
         job: Watched,
-        /// The number of tasks; 0 keeps the service without any
+        /// The new number of tasks; 0 stops all tasks but keeps the service
         #[arg(value_name = "TASKS", value_parser = clap::value_parser!(u32).range(..=i64::from(JOB_TASKS)))]
         tasks: u32,
     },
-    /// Go back to an earlier version of a service or a schedule
-    #[command(after_help = EXAMPLES)]
+    /// Roll a service or a scheduled job back to an earlier version
+    #[command(after_help = examples::ROLLBACK)]
     Rollback {
         #[command(flatten)]
         job: Watched,
-        /// The version; `job show` lists them [default: the last good one before]
+        /// The version to return to; `quorate job show` lists the versions [default: the last successful version before the current one]
         #[arg(long, value_name = "NUMBER")]
         to: Option<u32>,
     },
-    /// Stop the tasks of an applied job, and start none; a schedule starts no runs
-    #[command(after_help = EXAMPLES)]
+    /// Stop an applied job's tasks, or suspend its schedule, until the job is resumed
+    #[command(after_help = examples::PAUSE)]
     Pause(Named),
-    /// Let a paused job or a halted change go on
-    #[command(after_help = EXAMPLES)]
+    /// Resume a paused job or a halted rolling update
+    #[command(after_help = examples::PAUSE)]
     Resume(Watched),
-    /// Start a run of a schedule now, or run a batch job that has ended again
-    #[command(after_help = EXAMPLES)]
+    /// Run a scheduled job now, or rerun a batch job that has ended
+    #[command(after_help = examples::RUN)]
     Run {
         #[command(flatten)]
         job: Watched,
-        /// Another value for a variable of the job's environment, in this run; can be repeated
+        /// Override one of the job's environment variables for this run; can be repeated
         #[arg(long = "set", value_name = "NAME=VALUE", value_parser = parse_pair)]
         parameters: Vec<(String, String)>,
     },
-    /// Replace the tasks of a service a few at a time, which also evens out their spread
-    #[command(after_help = EXAMPLES)]
+    /// Restart a service's tasks a few at a time, which also rebalances their placement
+    #[command(after_help = examples::RESTART)]
     Restart(Watched),
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct Files {
-    /// TOML, YAML or JSON; - for stdin
-    #[arg(value_name = "FILE", required = true)]
+    /// Job files in TOML, YAML or JSON, directories of job files, or `-` for stdin
+    #[arg(value_name = "FILE", required_unless_present = "flagged")]
     paths: Vec<PathBuf>,
+    /// Another way to give a FILE, as in kubectl; can be repeated
+    #[arg(short = 'f', long = "file", alias = "filename", value_name = "FILE")]
+    flagged: Vec<PathBuf>,
+}
+
+impl Files {
+    fn read(self) -> Result<Vec<JobFile>, Failure> {
+        let files = folders::job_files(&[self.flagged, self.paths].concat(), |_| false)?;
+        file::read(&files)
+            .map_err(|failure| mistakes::explain_format(failure, files.iter().map(PathBuf::as_path)))
+    }
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct Watched {
-    /// Id of the job
+    /// ID of the job
     id: String,
-    /// Wait until a service runs, or a batch job has ended
+    /// Wait until the service is online, or until the batch job has ended
     #[arg(long)]
     watch: bool,
 }
 
 impl ApplyCommand {
+    /// The existing job that the command names.
+    pub(super) const fn id(&self) -> Option<&String> {
+        match self {
+            Self::Check { .. } | Self::Plan(_) | Self::Apply { .. } => None,
+            Self::Pause(Named { id }) => Some(id),
+            Self::Scale { job, .. }
+            | Self::Rollback { job, .. }
+            | Self::Resume(job)
+            | Self::Run { job, .. }
+            | Self::Restart(job) => Some(&job.id),
+        }
+    }
+
     pub(super) async fn run(self, cluster: &Client, format: Format) -> Result<(), Failure> {
         let (Watched { id, watch }, action, version) = match self {
             Self::Check { files, offline } => {
-                return check((!offline).then_some(cluster), &file::read(&files.paths)?, format).await;
+                return check((!offline).then_some(cluster), &files.read()?, format).await;
             }
             Self::Plan(files) => {
-                return plans(cluster, &file::read(&files.paths)?)
+                return plans(cluster, &files.read()?)
                     .await?
                     .iter()
                     .try_for_each(|it| print_plan(it, format));
             }
             Self::Apply { files, watch, force } => {
-                return apply(cluster, file::read(&files.paths)?, watch, force, format).await;
+                return apply(cluster, files.read()?, watch, force, format).await;
             }
             Self::Scale { job, tasks } => return scale(cluster, job, tasks, format).await,
             Self::Rollback { job, to } => (job, JobAction::RollBack, to.unwrap_or(0)),
@@ -285,31 +286,58 @@ struct Plan {
 async fn plans(cluster: &Client, jobs: &[JobFile]) -> Result<Vec<Plan>, Failure> {
     let mut all = Vec::new();
     for job in jobs {
-        // A dependency among these files need not exist yet, because it is applied first.
-        let is_coming =
-            |id: &&String| jobs.iter().any(|other| other.id == **id && other.definition.schedule.is_none());
-        let request = message!(v2::PlanJobRequest {
-            id: job.id.clone(),
-            definition: Some(job.definition.clone()),
-            with: job.definition.after.iter().filter(is_coming).cloned().collect(),
-        });
+        all.push(plan(cluster, job, jobs).await.map_err(|error| located_failure(job, error))?);
+    }
+    Ok(all)
+}
 
-        let asked = cluster::call_added::<pb::PlanJobRequest>(cluster, request.into()).await;
-        let (plan, tail) = asked.map_err(|error| located_failure(job, error))?;
-        let (Some(change), Some(wanted)) = (plan.change, plan.wanted) else {
-            return Err(Failure::refused(format!(
-                "the plan of job {} lacks its change or its specification",
-                job.id
-            )));
-        };
+/// Asks the cluster what applying `job`, which is one of `jobs`, would do.
+async fn plan(cluster: &Client, job: &JobFile, jobs: &[JobFile]) -> Result<Plan, ClientError> {
+    // A dependency among these files need not exist yet, because it is applied first.
+    let is_coming =
+        |id: &&String| jobs.iter().any(|other| other.id == **id && other.definition.schedule.is_none());
+    let request = message!(v2::PlanJobRequest {
+        id: job.id.clone(),
+        definition: Some(job.definition.clone()),
+        with: job.definition.after.iter().filter(is_coming).cloned().collect(),
+    });
 
-        all.push(Plan {
-            change,
-            current: plan.current.map(|current| (*current, tail.of_job(&job.id).cloned())),
-            wanted: (*wanted, tail.wanted),
-            warnings: plan.warnings.iter().map(|text| job.located(text)).collect(),
-            notes: plan.notes.iter().map(|text| job.located(text)).collect(),
-        });
+    let (plan, tail) = cluster::call_added::<pb::PlanJobRequest>(cluster, request.into()).await?;
+    let (Some(change), Some(wanted)) = (plan.change, plan.wanted) else {
+        let message = format!("the plan of job {} lacks its change or its specification", job.id);
+        return Err(ClientError::Refused { code: RefusalCode::Unspecified, message });
+    };
+
+    Ok(Plan {
+        change,
+        current: plan.current.map(|current| (*current, tail.of_job(&job.id).cloned())),
+        wanted: (*wanted, tail.wanted),
+        warnings: plan.warnings.iter().map(|text| job.located(text)).collect(),
+        notes: plan.notes.iter().map(|text| job.located(text)).collect(),
+    })
+}
+
+/// Plans the jobs that are about to be applied. A plan reveals the current job, so a job that the user may write but not read
+/// has none.
+async fn permitted_plans(cluster: &Client, jobs: &[JobFile], watch: bool) -> Result<Vec<Plan>, Failure> {
+    let mut all = Vec::new();
+    for job in jobs {
+        match plan(cluster, job, jobs).await {
+            Ok(plan) => all.push(plan),
+            Err(error @ ClientError::Refused { code: RefusalCode::Denied, .. })
+                if read::is_write_only(cluster, &job.id).await =>
+            {
+                if watch {
+                    let next = "nothing was applied; --watch needs read permission, so apply without it";
+                    return Err(Failure::from(error).with_next(next));
+                }
+                output::note(&format!(
+                    "warning: you have no read permission on job {}, so it is not checked against the cluster first",
+                    job.id
+                ));
+            }
+            Err(error) => return Err(located_failure(job, error)),
+        }
     }
     Ok(all)
 }
@@ -345,9 +373,9 @@ fn warn(plan: &Plan) {
 
 async fn check(cluster: Option<&Client>, jobs: &[JobFile], format: Format) -> Result<(), Failure> {
     if let Some(cluster) = cluster {
-        let plans = plans(cluster, jobs)
-            .await
-            .map_err(|it| it.with_next("the files themselves are right; --offline checks only that"))?;
+        let plans = plans(cluster, jobs).await.map_err(|it| {
+            it.with_next("the files themselves are valid; --offline skips the checks against the cluster")
+        })?;
         plans.iter().flat_map(|plan| &plan.notes).for_each(|text| output::note(&format!("note: {text}")));
 
         let warnings: Vec<_> = plans.into_iter().flat_map(|plan| plan.warnings).collect();
@@ -441,14 +469,14 @@ async fn apply(
     force: bool,
     format: Format,
 ) -> Result<(), Failure> {
-    for plan in plans(cluster, &jobs).await? {
+    for plan in permitted_plans(cluster, &jobs, watch).await? {
         warn(&plan);
         if plan.change.effect() == JobEffect::Rolling && !plan.warnings.is_empty() && !force {
             let why = format!(
-                "nothing is applied: tasks of job {} would be stopped for others that may not start",
+                "nothing is applied: tasks of job {} would be stopped, and their replacements may not start",
                 plan.change.id
             );
-            return Err(Failure::refused(why).with_next("correct the file, or give --force"));
+            return Err(Failure::refused(why).with_next("correct the file, or pass --force"));
         }
     }
 

@@ -1,6 +1,6 @@
 //! Reads jobs from files. `docs/reference/job-files.md` lists the keys, and `lines.rs` writes them.
 
-use super::selector;
+use super::{mistakes::FOREIGN_KEYS, selector};
 use crate::{
     config::{
         document::{self, Node, Value},
@@ -140,6 +140,7 @@ fn jobs_in(document: Node) -> Vec<Node> {
 fn one(path: &Path, node: &Node) -> Result<JobFile, Vec<String>> {
     let findings = RefCell::default();
     let read = Field::new(String::new(), Some(node), &findings)
+        .with_foreign_keys(FOREIGN_KEYS)
         .table(|keys| (keys.get("id").text(), definition(keys, path)));
     let Findings { mut errors, lines, .. } = findings.into_inner();
     let (id, definition) = read.unwrap_or_default();
@@ -451,7 +452,14 @@ fn tables<T: Default>(field: &Field<'_>, read: impl Fn(&Keys<'_>) -> T) -> Vec<T
 }
 
 fn resources(of: &Keys<'_>) -> Vec<pb::Amount> {
-    of.get("resources").entries(|name, amount| amount.parsed(|text| parse_amount(name, text)))
+    of.get("resources").entries(|name, amount| {
+        // Kubernetes and Compose nest the amounts under `requests`, `limits` or `reservations`.
+        if ["cpu", "cpus", "memory"].iter().any(|key| amount.has_key(key)) {
+            amount.fail("put `cpu` and `memory` directly under `resources`");
+            return pb::Amount::default();
+        }
+        amount.parsed(|text| parse_amount(name, text))
+    })
 }
 
 /// Reads a command. As in a Dockerfile, a list is run as it is, and a text is run by a shell.
@@ -504,4 +512,43 @@ fn file(keys: &Keys<'_>, beside: &Path) -> v2::File {
         content: copied.unwrap_or(content).into(),
         executable: keys.get("executable").flag(),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The errors of a job file that has only the key at this dotted path.
+    fn errors(path: &str) -> String {
+        let text = format!("{path} = \"x\"");
+        let name = Path::new("job.toml");
+        of_documents([(name, document::parse(name, &text))]).err().map(|it| it.message).unwrap_or_default()
+    }
+
+    #[test]
+    fn each_foreign_key_gets_its_advice_and_each_suggested_key_exists() {
+        for (table, names, advice) in FOREIGN_KEYS {
+            for name in names.split('|') {
+                let found = errors(format!("{table}.{name}").trim_start_matches('.'));
+                assert!(found.contains(&format!("{name}: there is no such key; {advice}")), "{found}");
+            }
+            for key in advice.split('`').skip(1).step_by(2) {
+                assert!(!errors(key).contains("no such key"), "{key}");
+            }
+        }
+    }
+
+    #[test]
+    fn foreign_keys_are_found_in_any_spelling() {
+        for (path, wanted) in [
+            ("env", "`environment`"),
+            ("Count", "`tasks`"),
+            ("apiVersion", "Kubernetes"),
+            ("workingDir", "`directory`"),
+            ("update.max-parallel", "`update.parallel`"),
+            ("resources.limits.cpu", "directly under `resources`"),
+        ] {
+            assert!(errors(path).contains(wanted), "{}", errors(path));
+        }
+    }
 }

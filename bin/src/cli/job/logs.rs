@@ -20,24 +20,24 @@ const READS: usize = 16;
 /// Whose output, and how much of it.
 #[derive(Debug, Args)]
 pub(crate) struct LogsArgs {
-    /// Id of the job
-    id: String,
-    /// Number of the task [default: 0; all for a system job, or one with runs, steps or workers]
+    /// ID of the job
+    pub(super) id: String,
+    /// Task number [default: 0, or all tasks for a system job or a job with runs, steps or workers]
     #[arg(long, value_name = "NUMBER")]
     task: Option<u32>,
-    /// All tasks, each line with the number of its task
+    /// Print the output of all tasks, and prefix each line with its task number
     #[arg(long, conflicts_with_all = ["task", "epoch"])]
     all: bool,
-    /// The attempt, as `job events` names it; 0 is the newest
+    /// Select an attempt by its epoch, which `quorate job events` shows; 0 selects the latest attempt
     #[arg(long, value_name = "NUMBER", default_value_t = 0)]
     epoch: u64,
-    /// Ended attempts as well, each line with its epoch
+    /// Include earlier attempts, and prefix each line with its attempt's epoch
     #[arg(long, conflicts_with = "epoch")]
     attempts: bool,
-    /// Only so many last lines of each
+    /// Print only this many lines from the end of each attempt's output
     #[arg(long, short = 'n', value_name = "NUMBER")]
     tail: Option<u32>,
-    /// Go on as tasks write and start again, until the job has ended
+    /// Keep printing new output, across task restarts, until the job ends
     #[arg(long, short)]
     follow: bool,
 }

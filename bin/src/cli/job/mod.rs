@@ -1,12 +1,15 @@
 //! `quorate job`.
 
 mod apply;
+mod examples;
 mod export;
 pub(crate) mod fields;
 pub(crate) mod file;
+pub(super) mod folders;
 mod history;
 mod lines;
 mod logs;
+pub(super) mod mistakes;
 mod read;
 pub(crate) mod selector;
 pub(super) mod show;
@@ -30,82 +33,63 @@ use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 const PAGE: u32 = 1_000;
 /// Jobs that are deleted at the same time.
 const DELETES: usize = 64;
-const EXAMPLES: &str = "\
-Examples:
-  Run a command on the cluster, and wait until it has ended:
-    quorate job submit --watch -- echo hello
-  Run ten tasks, each tried up to five times, two seconds apart at first:
-    quorate job submit --id import --tasks 10 --max-failures 5 --backoff 2s -- ./import.sh
-  Keep a service running until it is canceled:
-    quorate job submit --id web --type service -- python3 -m http.server
-  Or describe it in a file, and change it while it runs:
-    quorate job apply web.toml --watch
-  See its tasks, what the first one wrote, and what all of them write:
-    quorate job show web
-    quorate job logs web --task 0
-    quorate job logs web --all --tail 10 -f
-  Stop it:
-    quorate job cancel web --watch
-  Forget it, or whatever has ended; ended jobs go by themselves after a week:
-    quorate job delete web
-    quorate job delete --ended";
 
 /// What can be done with jobs.
 #[derive(Debug, Subcommand)]
-#[command(after_help = EXAMPLES)]
+#[command(after_help = examples::JOB)]
 pub(super) enum JobCommand {
-    /// Submit a job; it is durable once this returns
-    #[command(after_help = EXAMPLES)]
+    /// Run a command as a new job, without a job file
+    #[command(after_help = examples::SUBMIT)]
     Submit(SubmitArgs),
     /// List jobs
-    #[command(after_help = EXAMPLES)]
+    #[command(after_help = examples::LIST)]
     List(ListArgs),
-    /// Show a job and its tasks
-    #[command(after_help = EXAMPLES)]
+    /// Show the status of a job and its tasks
+    #[command(after_help = examples::SHOW)]
     Show {
-        /// Id of the job
+        /// ID of the job
         id: String,
     },
-    /// Follow a job until it has ended; fails unless it finished
-    #[command(after_help = EXAMPLES)]
+    /// Wait for a job to end, and exit with code 1 if it fails or is canceled
+    #[command(after_help = examples::WATCH)]
     Watch {
-        /// Id of the job
+        /// ID of the job
         id: String,
     },
-    /// Stop jobs and their tasks
-    #[command(after_help = EXAMPLES)]
+    /// Stop jobs permanently
+    #[command(after_help = examples::CANCEL)]
     Cancel {
-        /// Ids of the jobs
+        /// IDs of the jobs
         #[arg(value_name = "ID", required = true)]
         ids: Vec<String>,
-        /// How long the tasks may take before they are killed [default: 5s more than the job's stop timeout, at least 10s]
+        /// Kill any tasks that are still running after this time [default: the job's stop timeout plus 5s, and at least 10s]
         #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
         force_after: Option<Duration>,
-        /// Wait until they have ended
+        /// Wait until the jobs have ended
         #[arg(long)]
         watch: bool,
     },
-    /// Remove jobs that have ended
-    #[command(after_help = EXAMPLES)]
+    /// Delete jobs that have ended
+    #[command(after_help = examples::DELETE)]
     Delete {
-        /// Ids of the jobs
+        /// IDs of the jobs
         #[arg(value_name = "ID", required_unless_present = "ended", conflicts_with = "ended")]
         ids: Vec<String>,
-        /// All that have ended
+        /// Delete all jobs that have ended
         #[arg(long)]
         ended: bool,
     },
-    /// Write what tasks have written, as it is
-    #[command(after_help = EXAMPLES)]
+    /// Print the stdout and stderr of a job's tasks
+    #[command(after_help = examples::LOGS)]
     Logs(logs::LogsArgs),
-    /// Say what has happened to a job and its tasks, when, and why
-    #[command(after_help = EXAMPLES)]
+    /// Show the recent events of a job and its tasks
+    #[command(after_help = examples::EVENTS)]
     Events(Named),
-    /// Say why each task is where it is, or why it waits
-    #[command(after_help = EXAMPLES)]
+    /// Explain where each task was placed, or why it is waiting
+    #[command(after_help = examples::WHY)]
     Why(Named),
-    /// Print a job as the file that applies it
-    #[command(after_help = EXAMPLES)]
+    /// Print an existing job as a job file
+    #[command(after_help = examples::EXPORT)]
     Export(Named),
     #[command(flatten)]
     Applied(apply::ApplyCommand),
@@ -113,15 +97,15 @@ pub(super) enum JobCommand {
 
 #[derive(Debug, Args)]
 pub(super) struct Named {
-    /// Id of the job
+    /// ID of the job
     id: String,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum Type {
-    /// Each task runs until its command ends with exit code 0.
+    /// Each task runs to completion, and is retried if it fails.
     Batch,
-    /// Each task runs until the job is canceled.
+    /// Each task is restarted whenever it exits.
     Service,
 }
 
@@ -138,37 +122,37 @@ enum State {
 /// What a job is.
 #[derive(Debug, Args)]
 pub(super) struct SubmitArgs {
-    /// Id of the job; without it, the cluster makes one
+    /// ID of the job [default: generated by the cluster]
     #[arg(long)]
     id: Option<String>,
-    /// Whether the tasks end by themselves
-    #[arg(long = "type", value_enum, default_value_t = Type::Batch)]
+    /// Type of the job
+    #[arg(long = "type", value_name = "TYPE", value_enum, default_value_t = Type::Batch)]
     job_type: Type,
     /// Number of tasks
     #[arg(long, value_name = "NUMBER", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=i64::from(limits::JOB_TASKS)))]
     tasks: u32,
-    /// Slots that one task takes
+    /// Number of executor slots that each task occupies
     #[arg(long, value_name = "NUMBER", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=i64::from(limits::EXECUTOR_SLOTS)))]
     slots: u32,
-    /// Environment variable of the tasks; can be repeated
+    /// Set an environment variable for the tasks; can be repeated
     #[arg(long = "env", value_name = "NAME=VALUE", value_parser = parse_pair)]
     environment: Vec<(String, String)>,
-    /// Working directory of the tasks; without it, each attempt gets a fresh one
+    /// Working directory of the tasks [default: a new directory for each attempt]
     #[arg(long, value_name = "PATH")]
     directory: Option<PathBuf>,
-    /// How many failures end a task: 1 = it is not tried again [default: 3 for a batch job, no limit for a service]
+    /// Fail the job when any task has failed this many times. The first attempt counts, even with the alias --retries: 1 means no retry, and 3 means two retries [default: 3 for a batch job, unlimited for a service]
     #[arg(long, visible_alias = "retries", value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     max_failures: Option<u32>,
-    /// Wait after the first failure of a task; it doubles with each one
+    /// Delay before the first retry; the delay doubles after each further failure, up to one minute
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "1s")]
     backoff: Duration,
-    /// How long a task may take to end after it was asked to, before it is killed
+    /// Grace period between SIGTERM and SIGKILL when a task is stopped
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "5s")]
     stop_timeout: Duration,
-    /// How long the job is kept after it ended [default: 168h, which is a week]
+    /// How long to keep the job after it has ended [default: 168h (one week)]
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     keep: Option<Duration>,
-    /// Follow the job until it has ended; fails unless it finished
+    /// Wait for the job to end, and exit with code 1 if it fails or is canceled
     #[arg(long)]
     watch: bool,
     /// The command and its arguments, after `--`
@@ -179,13 +163,13 @@ pub(super) struct SubmitArgs {
 /// Which jobs to list.
 #[derive(Debug, Args)]
 pub(super) struct ListArgs {
-    /// Only jobs in this state
+    /// List only jobs in this state
     #[arg(long, value_enum)]
     state: Option<State>,
-    /// Only jobs of this type; system jobs count as services
-    #[arg(long = "type", value_enum)]
+    /// List only jobs of this type; system jobs count as services
+    #[arg(long = "type", value_name = "TYPE", value_enum)]
     job_type: Option<Type>,
-    /// At most so many; without it, all
+    /// Maximum number of jobs to list [default: all]
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..))]
     limit: Option<u32>,
 }
@@ -214,6 +198,26 @@ impl From<State> for pb::JobState {
 
 impl JobCommand {
     pub(super) async fn run(self, shared: &Shared) -> Result<(), Failure> {
+        let ids = self.ids().to_vec();
+        self.dispatch(shared).await.map_err(|failure| mistakes::explain_id(failure, &ids))
+    }
+
+    /// The existing jobs that the command names.
+    fn ids(&self) -> &[String] {
+        match self {
+            Self::Submit(_) | Self::List(_) => &[],
+            Self::Cancel { ids, .. } | Self::Delete { ids, .. } => ids,
+            Self::Show { id }
+            | Self::Watch { id }
+            | Self::Logs(logs::LogsArgs { id, .. })
+            | Self::Events(Named { id })
+            | Self::Why(Named { id })
+            | Self::Export(Named { id }) => std::slice::from_ref(id),
+            Self::Applied(command) => command.id().map_or(&[], std::slice::from_ref),
+        }
+    }
+
+    async fn dispatch(self, shared: &Shared) -> Result<(), Failure> {
         let cluster = shared.cluster()?;
         let format = shared.output;
         match self {

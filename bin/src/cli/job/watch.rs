@@ -28,9 +28,11 @@ pub(super) async fn run(cluster: &Client, id: String, format: Format) -> Result<
 
     let why =
         if job.message.is_empty() { String::new() } else { format!(": {}", output::harmless(&job.message)) };
-    Err(Failure::refused(format!("job {} is {}{why}", job.id, records::job_state(job.state))).with_next(
-        format!("`quorate job show {0}` shows its tasks, `quorate job logs {0}` what they wrote", job.id),
-    ))
+    let outcome = if job.state() == pb::JobState::Canceled { "was canceled" } else { "failed" };
+    Err(Failure::refused(format!("job {} {outcome}{why}", job.id)).with_next(format!(
+        "`quorate job show {0}` shows its tasks, and `quorate job logs {0}` prints their output",
+        job.id
+    )))
 }
 
 /// Prints each change of a job until it has ended, and returns its final status, whatever that is.
@@ -69,7 +71,7 @@ pub(super) async fn until_ended(
 
     line.end();
     Err(Failure::refused(format!("the watch of job {id} ended before the job did"))
-        .with_next(format!("`quorate job watch {id}` goes on watching")))
+        .with_next(format!("`quorate job watch {id}` resumes the watch")))
 }
 
 /// A job in one sentence.

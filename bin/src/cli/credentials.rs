@@ -21,16 +21,16 @@ const PASSWORD_BYTES: u64 = 4 * 1024;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Args)]
 pub(super) struct CredentialArgs {
-    /// Use TLS, and trust the authorities in this file [env: QUORATE_CACERT]
+    /// Connect with TLS, and trust the CA certificates in this file [env: QUORATE_CACERT]
     #[arg(long, global = true, value_name = "FILE", help_heading = "Global options")]
     cacert: Option<PathBuf>,
-    /// Show this certificate; its common name is the user [env: QUORATE_CERT]
+    /// Client certificate; its common name identifies the user [env: QUORATE_CERT]
     #[arg(long, global = true, value_name = "FILE", help_heading = "Global options")]
     cert: Option<PathBuf>,
-    /// The private key of that [env: QUORATE_KEY]
+    /// Private key of the client certificate [env: QUORATE_KEY]
     #[arg(long = "key", global = true, value_name = "FILE", help_heading = "Global options")]
     cert_key: Option<PathBuf>,
-    /// Log in as this user; the password is asked for, or is in QUORATE_PASSWORD [env: QUORATE_USER]
+    /// Authenticate as this user, with the password from QUORATE_PASSWORD or from a prompt [env: QUORATE_USER]
     #[arg(long = "user", global = true, value_name = "NAME", help_heading = "Global options")]
     login: Option<String>,
 }

@@ -25,51 +25,52 @@ const POLL: Duration = Duration::from_millis(500);
 const EXPLAINED_JOBS: usize = 16;
 const EXAMPLES: &str = "\
 Examples:
-  See which executors are registered, and how busy they are:
+  List the executors, and show one of them by ID or by name:
     quorate executor list
-  See what an executor runs, by its id or by its name:
     quorate executor show 2
     quorate executor show agent-2
-  Empty executor 2 before its machine is worked on, and wait until it holds nothing; let it take tasks again:
+  Drain an executor for maintenance, and return it to service afterwards:
     quorate executor drain 2 --wait
     quorate executor undrain 2
-  Take executor 2 out for good. It goes when it holds nothing, and does not come back before `undrain`:
+  Decommission an executor:
     quorate executor remove 2";
 
 /// What can be asked about executors.
 #[derive(Debug, Subcommand)]
 #[command(after_help = EXAMPLES)]
 pub(super) enum ExecutorCommand {
-    /// List the executors and how busy they are
+    /// List executors with their state and slot usage
     #[command(after_help = EXAMPLES)]
     List,
-    /// Show one executor and the attempts that it holds
+    /// Show an executor's resources and tasks
     #[command(after_help = EXAMPLES)]
     Show {
-        /// Name or id of the executor; a name that is a number is written name:7
+        /// Name or ID of the executor; write a numeric name as `name:7`
         #[arg(value_name = "EXECUTOR")]
         executor: Wanted,
     },
-    /// Give an executor no new tasks, and move what it runs
+    /// Move all tasks off an executor, and stop placing new tasks on it
     ///
-    /// Tasks of services move one of a job at a time, when there is room for them elsewhere; tasks of batch jobs may end. What is left
-    /// when the time is over is asked to end, and runs elsewhere. It holds when the executor starts anew.
+    /// Each service moves one task at a time, when another executor has capacity for it. Batch tasks are allowed to finish. At the
+    /// deadline, any remaining tasks are stopped and rescheduled. The drain stays in effect if the executor restarts.
     #[command(after_help = EXAMPLES)]
     Drain(DrainArgs),
-    /// Let an executor take tasks again, or come back after it was removed
+    /// Allow a drained or removed executor to run tasks again
     #[command(after_help = EXAMPLES)]
     Undrain {
-        /// Name or id of the executor, or the id that it had last
+        /// Name or ID of the executor; if it is offline, its last ID
         #[arg(value_name = "EXECUTOR")]
         executor: Wanted,
     },
-    /// Take an executor out for good: as `drain`, and when it holds nothing it goes, and is kept out until `undrain`
+    /// Drain an executor, and then remove it from the cluster
+    ///
+    /// The executor cannot register again until you run `quorate executor undrain`.
     #[command(after_help = EXAMPLES)]
     Remove {
-        /// Name or id of the executor; a name that is a number is written name:7
+        /// Name or ID of the executor; write a numeric name as `name:7`
         #[arg(value_name = "EXECUTOR")]
         executor: Wanted,
-        /// After how long whatever it still runs is asked to end [default: 1h]
+        /// Stop any tasks that are still on the executor after this time [default: 1h]
         #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
         deadline: Option<Duration>,
     },
@@ -78,18 +79,21 @@ pub(super) enum ExecutorCommand {
 /// How an executor is drained.
 #[derive(Debug, Args)]
 pub(super) struct DrainArgs {
-    /// Name or id of the executor; a name that is a number is written name:7
+    /// Name or ID of the executor; write a numeric name as `name:7`
     #[arg(value_name = "EXECUTOR")]
     executor: Wanted,
-    /// Only give it nothing new: what it runs stays
+    /// Only block new tasks, and leave the running tasks in place (cordon)
     #[arg(long, conflicts_with_all = ["deadline", "wait"])]
     keep_running: bool,
-    /// After how long whatever it still runs is asked to end [default: 1h]
+    /// Stop any tasks that are still on the executor after this time [default: 1h]
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     deadline: Option<Duration>,
-    /// Wait until it holds nothing
+    /// Wait until the executor has no tasks
     #[arg(long)]
     wait: bool,
+    /// End the drain, like `quorate executor undrain`
+    #[arg(long, conflicts_with_all = ["keep_running", "deadline", "wait"])]
+    undo: bool,
 }
 
 impl ExecutorCommand {
@@ -105,8 +109,7 @@ impl ExecutorCommand {
                 let reasons = drain_blockers(&cluster, &status, shared.output).await;
                 reasons.iter().try_for_each(|reason| output::line(reason))
             }
-            Self::Drain(args) => args.run(&cluster, shared.output).await,
-            Self::Undrain { executor } => {
+            Self::Undrain { executor } | Self::Drain(DrainArgs { executor, undo: true, .. }) => {
                 let executor = id_of(&cluster, &executor, shared.output).await?;
                 let open = pb::ExecutorDrain::Unspecified;
                 let is_here = cluster.drain_executor(executor, open, None).await?.is_some();
@@ -116,6 +119,7 @@ impl ExecutorCommand {
                     Format::Json => output::json(&json!({ "executor": executor, "registered": is_here })),
                 }
             }
+            Self::Drain(args) => args.run(&cluster, shared.output).await,
             Self::Remove { executor, deadline } => {
                 let deadline = check_deadline(deadline)?;
                 let executor = id_of(&cluster, &executor, shared.output).await?;
@@ -162,7 +166,7 @@ fn check_deadline(deadline: Option<Duration>) -> Result<Option<Duration>, Failur
     let limit = Duration::from_millis(DRAIN_DEADLINE_MS.0);
     match deadline {
         Some(deadline) if deadline > limit => {
-            Err(Failure::usage(format!("--deadline {deadline:?}: at most 720h, which are 30 days")))
+            Err(Failure::usage(format!("--deadline {deadline:?}: at most 720h (30 days)")))
         }
         deadline => Ok(deadline),
     }
@@ -180,7 +184,7 @@ impl DrainArgs {
         while let Some(executor) = status.as_ref().filter(|executor| self.wait && executor.slots_used > 0) {
             if executor.executor.as_ref().is_some_and(|executor| executor.drain() != drain) {
                 return Err(Failure::refused(format!(
-                    "executor {id} is not drained any more: somebody said otherwise"
+                    "executor {id} is not drained any more: another command changed or ended the drain"
                 )));
             }
 

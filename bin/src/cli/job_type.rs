@@ -12,30 +12,31 @@ use serde_json::{Value, json};
 
 const EXAMPLES: &str = "\
 Examples:
-  Let jobs have `type = \"counter\"`; the program must be on the executors:
+  Register a program that is installed on the executors, so that job files can set `type = \"counter\"`:
     quorate job-type register counter -- /opt/jobs/counter
+  List all job types:
     quorate job-type list";
 
 /// What can be done with job types.
 #[derive(Debug, Subcommand)]
 #[command(after_help = EXAMPLES)]
 pub(super) enum JobTypeCommand {
-    /// Register a type, or give it another command for the jobs that are applied from now on
+    /// Register a job type, or change its command for jobs that are applied later
     #[command(after_help = EXAMPLES)]
     Register {
-        /// Name of the type
+        /// Name of the job type
         name: String,
-        /// The command of its JobMaster and its workers, after `--`
+        /// The command that runs the JobMaster and the job workers, after `--`
         #[arg(last = true, required = true, value_name = "COMMAND")]
         argv: Vec<String>,
     },
-    /// List the types
+    /// List job types
     #[command(after_help = EXAMPLES)]
     List,
-    /// Delete a type; its jobs go on
+    /// Delete a job type; all jobs of that type must have ended
     #[command(after_help = EXAMPLES)]
     Delete {
-        /// Name of the type
+        /// Name of the job type
         name: String,
     },
 }

@@ -14,7 +14,7 @@ Examples:
 #[derive(Debug, Args)]
 #[command(after_help = COMPLETION_EXAMPLES)]
 pub(super) struct CompletionsArgs {
-    /// The shell that is to read the script
+    /// The shell to generate the script for
     #[arg(value_enum, ignore_case = true)]
     shell: Shell,
 }
@@ -31,9 +31,9 @@ impl CompletionsArgs {
 }
 
 #[derive(Debug, Args)]
-#[command(after_help = "Example:\n  quorate man ~/.local/share/man/man1 && man quorate-job-submit")]
+#[command(after_help = "Examples:\n  quorate man ~/.local/share/man/man1 && man quorate-job-submit")]
 pub(super) struct ManArgs {
-    /// Gets quorate.1, and a page for each command; older pages of these names are replaced
+    /// The directory for quorate.1 and one page per command; existing pages are overwritten
     directory: PathBuf,
 }
 

@@ -2,6 +2,7 @@
 
 use super::Shared;
 use crate::{
+    cluster::Client,
     failure::Failure,
     output::{self, Format, Table},
 };
@@ -10,29 +11,39 @@ use quorate_proto::{message, v2};
 use serde_json::{Value, json};
 
 const EXAMPLES: &str = "\
-Query nodes join by themselves. The masters give them the flushed segments of the collections that are loaded.
+Query nodes register themselves. The masters assign the flushed segments of loaded collections to them.
 
 Examples:
-  See how full they are:
+  Show each query node's segments and memory usage:
     quorate query-node list
-  Have the segments of one moved to others; stop it when it has none left:
-    quorate query-node drain 17";
+  Move all segments off a query node before you stop it:
+    quorate query-node drain 17
+  Return the query node to service:
+    quorate query-node undrain 17";
 
 /// What can be done with query nodes.
 #[derive(Debug, Subcommand)]
 #[command(after_help = EXAMPLES)]
 pub(super) enum QueryNodeCommand {
-    /// List the query nodes, with their segments and their memory
+    /// List query nodes with their segment counts and memory usage
     #[command(after_help = EXAMPLES)]
     List,
-    /// Move the segments of a query node to others; each is loaded there before it is released here
+    /// Move all segments off a query node
+    ///
+    /// Each segment is loaded on another query node before the drained node releases it.
     #[command(after_help = EXAMPLES)]
     Drain {
-        /// Its id
+        /// ID of the query node
         id: u64,
-        /// Let it take segments again
+        /// End the drain, like `quorate query-node undrain`
         #[arg(long)]
         undo: bool,
+    },
+    /// Allow a drained query node to receive segments again
+    #[command(after_help = EXAMPLES)]
+    Undrain {
+        /// ID of the query node
+        id: u64,
     },
 }
 
@@ -50,23 +61,24 @@ impl QueryNodeCommand {
                 }
                 print(&list)
             }
-            Self::Drain { id, undo } => {
-                cluster
-                    .call_added(message!(v2::DrainQueryNodeRequest { participant: id, undo: undo }))
-                    .await?;
-                if json {
-                    return output::json(&json!({ "id": id, "draining": !undo }));
-                }
-                output::line(&if undo {
-                    format!("query node {id} takes segments again")
-                } else {
-                    format!(
-                        "query node {id} is being drained: stop it when `quorate query-node list` shows no segment on it"
-                    )
-                })
-            }
+            Self::Drain { id, undo } => drain(&cluster, id, undo, json).await,
+            Self::Undrain { id } => drain(&cluster, id, true, json).await,
         }
     }
+}
+
+async fn drain(cluster: &Client, id: u64, undo: bool, json: bool) -> Result<(), Failure> {
+    cluster.call_added(message!(v2::DrainQueryNodeRequest { participant: id, undo: undo })).await?;
+    if json {
+        return output::json(&json!({ "id": id, "draining": !undo }));
+    }
+    output::line(&if undo {
+        format!("query node {id} takes segments again")
+    } else {
+        format!(
+            "query node {id} is being drained: stop it when `quorate query-node list` shows no segment on it"
+        )
+    })
 }
 
 fn print(list: &v2::ListQueryNodesReply) -> Result<(), Failure> {

@@ -26,14 +26,14 @@ const EXAMPLES: &str = "\
 Examples:
   Add a role:
     quorate role add web
-  Let it read and write the keys under web/, and run the jobs whose ids begin with web-:
+  Give the role access to the keys under web/, and to the jobs whose IDs start with web-:
     quorate role grant web readwrite keys web/
     quorate role grant web readwrite jobs web-
-  Let its jobs name the project web:
+  Allow the role to run jobs in the project web:
     quorate role grant web read projects web
-  Let it see all executors:
+  Allow the role to list executors:
     quorate role grant web read executors
-  Let the executors of the role edge have these labels and no others, and get only the jobs of the project web:
+  Restrict executors with the role edge to these labels, and to the jobs of the project web:
     quorate role grant edge write agents label:pool=edge
     quorate role grant edge write agents 'label:zone=*'
     quorate role grant edge write agents project:web";
@@ -48,47 +48,49 @@ const MODES: [(&str, Type); 3] =
 #[derive(Debug, Subcommand)]
 #[command(after_help = EXAMPLES)]
 pub(super) enum RoleCommand {
-    /// Add a role without rights
+    /// Add a role with no permissions
     #[command(after_help = EXAMPLES)]
     Add {
-        /// Its name
+        /// The role name
         name: String,
     },
-    /// List the roles with their rights; without the role root, only your own
+    /// List roles and their permissions; without the root role, you see only your own
     #[command(after_help = EXAMPLES)]
     List,
-    /// Give a role a right, in the place of one that it has to the same things
+    /// Grant a permission to a role
+    ///
+    /// The new permission replaces any permission that the role has for the same area and prefix.
     #[command(after_help = EXAMPLES)]
     Grant {
-        /// Its name
+        /// The role name
         name: String,
-        /// read, write or readwrite
+        /// `read`, `write` or `readwrite`; write permission does not imply read permission
         #[arg(value_parser = |text: &str| one_of(text, "mode", &MODES))]
         mode: Type,
         #[command(flatten)]
         things: Things,
     },
-    /// Take a right from a role
+    /// Revoke a permission from a role
     #[command(after_help = EXAMPLES)]
     Revoke {
-        /// Its name
+        /// The role name
         name: String,
         #[command(flatten)]
         things: Things,
     },
-    /// Delete a role, and take it from its users
+    /// Delete a role, and revoke it from all users
     #[command(after_help = EXAMPLES)]
     Delete {
-        /// Its name
+        /// The role name
         name: String,
     },
 }
 
 #[derive(Debug, Args)]
 pub(super) struct Things {
-    /// keys, jobs, projects, executors, agents (to be an executor), members, collections, timestamps, configuration, sources, workers (to be one), or simulations
+    /// One of keys, jobs, projects, executors, agents (to register as an executor), members, collections, timestamps, configuration, sources, workers (to register as a migration worker) or simulations
     area: String,
-    /// Only the keys, jobs or workers that begin with this; one project; for agents, label:NAME=VALUE or project:NAME, which may end with *
+    /// Restricts the permission to part of the area. For keys, jobs and workers, give a name prefix. For projects, give a project name. For agents, give `label:NAME=VALUE` or `project:NAME`, optionally ending with `*`
     prefix: Option<String>,
 }
 

@@ -14,27 +14,27 @@ use serde_json::{Value, json};
 
 const EXAMPLES: &str = "\
 Examples:
-  See who leads, how far each master is, and what is wrong:
+  Show the status of all masters:
     quorate status
-  Ask one master only, for a script:
+  Get one master's status as JSON:
     quorate status --only -o json --endpoints 127.0.0.1:7701
-  Probe one master:
+  Run a readiness probe against one master:
     quorate status --check --timeout 1s --endpoints 127.0.0.1:7701
 
-Exit codes of --check:
-  0  ready: each master that is named knows a leader, and takes part
-  1  one of them answers, and is not ready: the error says why
-  2  wrong use
-  3  one of them does not answer";
+Exit codes with --check:
+  0  All masters in --endpoints are ready to serve requests
+  1  A master responded but is not ready; the error gives the reason
+  2  Usage error
+  3  A master did not respond";
 
 /// Shows what each master says of itself, from its own state.
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct StatusArgs {
-    /// Ask the named endpoints only, not every master that they know
+    /// Query only the masters in --endpoints, instead of all masters
     #[arg(long)]
     only: bool,
-    /// Ask the named endpoints only, and end with 0 if they are ready, with another code if not
+    /// Query only the masters in --endpoints, and exit with code 0 only if all are ready
     #[arg(long)]
     check: bool,
 }

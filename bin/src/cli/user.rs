@@ -17,12 +17,12 @@ use serde_json::{Value, json};
 
 const EXAMPLES: &str = "\
 Examples:
-  Add the user that may do everything, for the certificate root.pem:
+  Add an administrator who authenticates with the certificate root.pem:
     quorate user add root --role root --no-password
-  Add one with a password, which is asked for, or read from stdin:
+  Add a user with a password, which is read from a prompt or from stdin:
     quorate user add ann --role operator
-  Refuse from now on what no role allows:
-    quorate auth enable";
+  Grant the user another role:
+    quorate user grant ann web";
 
 #[derive(Debug, Subcommand)]
 #[command(after_help = EXAMPLES)]
@@ -30,68 +30,80 @@ pub(super) enum UserCommand {
     /// Add a user
     #[command(after_help = EXAMPLES)]
     Add {
-        /// Its name; for a certificate, the common name
+        /// The user name; for certificate authentication, the certificate's common name
         name: String,
-        /// Its roles, by commas
+        /// Comma-separated roles to grant to the user
         #[arg(long = "role", value_name = "LIST", value_delimiter = ',')]
         roles: Vec<String>,
-        /// It logs in only with a certificate
+        /// Set no password, so that the user can authenticate only with a certificate
         #[arg(long)]
         no_password: bool,
     },
-    /// List the users; without the role root, only yourself
+    /// List users; without the root role, you see only yourself
     #[command(after_help = EXAMPLES)]
     List,
-    /// Set a user's password, and end its tokens
+    /// Change a user's password, and revoke the user's tokens
     #[command(after_help = EXAMPLES)]
     Passwd {
-        /// Its name
+        /// The user name
         name: String,
         /// Remove the password
         #[arg(long)]
         no_password: bool,
     },
-    /// Give a user a role
+    /// Grant a role to a user
     #[command(after_help = EXAMPLES)]
     Grant {
-        /// Its name
+        /// The user name
         name: String,
-        /// The role
+        /// The role name
         role: String,
     },
-    /// Take a role from a user
+    /// Revoke a role from a user
     #[command(after_help = EXAMPLES)]
     Revoke {
-        /// Its name
+        /// The user name
         name: String,
-        /// The role
+        /// The role name
         role: String,
     },
-    /// Delete a user: its tokens and certificates lose their rights at once
+    /// Delete a user; the user's tokens and certificates immediately lose all permissions
     #[command(after_help = EXAMPLES)]
     Delete {
-        /// Its name
+        /// The user name
         name: String,
     },
 }
 
+const AUTH_EXAMPLES: &str = "\
+Examples:
+  Add an administrator who authenticates with the certificate root.pem, and enable access control:
+    quorate user add root --role root --no-password
+    quorate auth enable
+  Record key writes in the audit log:
+    quorate auth audit-keys true";
+
 #[derive(Debug, Subcommand)]
-#[command(after_help = EXAMPLES)]
+#[command(after_help = AUTH_EXAMPLES)]
 pub(super) enum AuthCommand {
-    /// Refuse what no role of the caller allows; add the users of executors first
-    #[command(after_help = EXAMPLES)]
+    /// Enable access control
+    ///
+    /// The masters then reject every request that the caller's roles do not permit. Add the users for your executors first.
+    #[command(after_help = AUTH_EXAMPLES)]
     Enable,
-    /// Give all rights to whoever is let in; users and roles stay
-    #[command(after_help = EXAMPLES)]
+    /// Disable access control
+    ///
+    /// Every client that can connect then has full access. Users and roles are kept.
+    #[command(after_help = AUTH_EXAMPLES)]
     Disable,
-    /// Show whether rights count, and who you are
-    #[command(after_help = EXAMPLES)]
+    /// Show whether access control is enabled, and which user you are
+    #[command(after_help = AUTH_EXAMPLES)]
     Status,
-    /// Say whether the audit log has a line for each change of keys as well
-    #[command(after_help = EXAMPLES)]
+    /// Choose whether the audit log includes key writes
+    #[command(after_help = AUTH_EXAMPLES)]
     AuditKeys {
-        /// true or false
-        #[arg(action = ArgAction::Set, value_parser = parse_bool)]
+        /// `true` to include key writes, or `false` to omit them
+        #[arg(value_name = "ENABLED", action = ArgAction::Set, value_parser = parse_bool)]
         wanted: bool,
     },
 }
@@ -135,7 +147,7 @@ impl UserCommand {
                     .find(|role| is_root && *role != ROOT && known.roles.iter().all(|it| it.name != **role))
                 {
                     return Err(Failure::refused(KeyError::RoleNotFound.about(role).message)
-                        .with_next("`quorate role add` comes first"));
+                        .with_next("create the role first, with `quorate role add`"));
                 }
 
                 let add = Change::AddUser(password(&name, no_password)?);

@@ -17,10 +17,10 @@ pub(crate) use stderr::note;
 /// The formats of `-o`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Format {
-    /// Columns and sentences for people.
+    /// Human-readable tables and text.
     #[default]
     Table,
-    /// JSON for machines; errors too.
+    /// JSON, including errors.
     Json,
 }
 

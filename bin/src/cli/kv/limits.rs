@@ -18,13 +18,13 @@ use std::time::Duration;
 /// Without options, the limits are shown.
 #[derive(Debug, Args)]
 pub(crate) struct LimitsArgs {
-    /// Keys and history together, such as 8GiB; over it, puts are refused. 0 = no quota
+    /// Maximum size of all keys and their history, such as 8GiB, or 0 for no quota. Puts are rejected above the quota
     #[arg(long, value_name = "SIZE", value_parser = |text: &str| if text == "0" { Ok(0) } else { parse_size(text) })]
     quota: Option<u64>,
-    /// How much history is kept: a time such as 1h, a number of revisions, `all` (until a client compacts), or `default` (64MiB)
+    /// How much history to keep: a duration such as 1h, a number of revisions, `all` (until a client compacts it) or `default` (64MiB)
     #[arg(long, value_name = "AMOUNT")]
     history: Option<String>,
-    /// Conditions, and operations of each branch, in one transaction
+    /// Maximum number of conditions in a transaction, and of operations in each branch
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..=i64::from(TXN_OPERATIONS.0)))]
     txn_operations: Option<u32>,
 }

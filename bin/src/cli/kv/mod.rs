@@ -1,5 +1,6 @@
 //! `quorate kv`: the key-value store.
 
+mod examples;
 mod limits;
 pub(super) mod range;
 mod txn;
@@ -25,68 +26,52 @@ use std::{
     os::unix::ffi::OsStringExt as _,
 };
 
-const EXAMPLES: &str = "\
-Examples:
-  Set a key, and read it back:
-    quorate kv put greeting hello
-    quorate kv get greeting
-  Store a file, and get it back as it was:
-    quorate kv put config/app - < app.toml
-    quorate kv get config/app > app.toml
-  List all keys that begin with config/:
-    quorate kv list config/ --keys-only
-  Take a lock only if nobody has it:
-    quorate kv cas lock me --if-absent
-  See what was there at revision 7, and all changes since then:
-    quorate kv get config/ --prefix --revision 7
-    quorate kv watch config/ --prefix --revision 8
-  Move a value, if nobody has changed it:
-    quorate kv txn --if old value = 5 --delete old --put new 5 --else-get old";
-
 /// How many characters of a value a table on a terminal shows.
 const SHOWN_LETTERS: usize = 200;
 
 /// What can be done with keys. Every read sees every write that was acknowledged before it.
 #[derive(Debug, Subcommand)]
-#[command(after_help = EXAMPLES)]
+#[command(after_help = examples::KV)]
 pub(super) enum KvCommand {
     /// Set a key
-    #[command(after_help = EXAMPLES)]
+    #[command(after_help = examples::PUT)]
     Put {
         /// The key
         key: OsString,
-        /// The value; `-` reads it from stdin. Behind `--` nothing is taken for a flag
+        /// The value, or `-` to read it from stdin. Put `--` before a value that looks like a flag
         #[arg(allow_hyphen_values = true)]
         value: OsString,
-        /// Delete the key when this lease ends
+        /// Attach the key to this lease, so that the key is deleted when the lease ends
         #[arg(long, value_name = "ID", value_parser = parse_lease_id)]
         lease: Option<i64>,
     },
-    /// Print a key's value: as it is stored, or on a terminal so that it can be read
-    #[command(after_help = EXAMPLES)]
+    /// Read a key or a range of keys
+    #[command(after_help = examples::GET)]
     Get(range::GetArgs),
-    /// Remove a key, or many in one revision
-    #[command(after_help = EXAMPLES)]
+    /// Delete a key or a range of keys
+    #[command(after_help = examples::DELETE)]
     Delete(range::Keys),
-    /// Set a key only if it is as expected (compare and set)
-    #[command(after_help = EXAMPLES)]
+    /// Set a key only if a condition is true (compare-and-swap)
+    #[command(after_help = examples::CAS)]
     Cas(CasArgs),
-    /// List keys in their order
-    #[command(after_help = EXAMPLES)]
+    /// List keys and their values, sorted by key
+    #[command(after_help = examples::LIST)]
     List(ListArgs),
-    /// Change several keys in one revision, on a condition
-    #[command(after_help = EXAMPLES)]
+    /// Run a transaction that compares and changes several keys atomically
+    #[command(after_help = examples::TXN)]
     Txn(txn::TxnArgs),
-    /// Print each change of a key, or of many
-    #[command(after_help = EXAMPLES)]
+    /// Watch a key or a range of keys, and print each change
+    #[command(after_help = examples::WATCH)]
     Watch(range::WatchArgs),
-    /// Give up the history before a revision
+    /// Discard the key history before a revision
+    #[command(after_help = examples::COMPACT)]
     Compact {
-        /// The oldest revision that can still be read
+        /// The oldest revision to keep
         #[arg(value_parser = clap::value_parser!(i64).range(1..))]
         revision: i64,
     },
-    /// Show or set the quota, and how much history is kept
+    /// Show or set the storage quota, history retention and transaction size limit
+    #[command(after_help = examples::LIMITS)]
     Limits(limits::LimitsArgs),
 }
 
@@ -96,16 +81,16 @@ pub(super) enum KvCommand {
 pub(super) struct CasArgs {
     /// The key
     key: OsString,
-    /// The value to set; `-` reads it from stdin. Behind `--` nothing is taken for a flag
+    /// The new value, or `-` to read it from stdin. Put `--` before a value that looks like a flag
     #[arg(allow_hyphen_values = true)]
     value: OsString,
-    /// Only if there is no such key
+    /// Set the key only if it does not exist
     #[arg(long, group = "expected")]
     if_absent: bool,
-    /// Only if the key has this value
+    /// Set the key only if it has this value
     #[arg(long, group = "expected", value_name = "VALUE", allow_hyphen_values = true)]
     if_value: Option<OsString>,
-    /// Only if the key was last changed at this revision
+    /// Set the key only if it was last modified at this revision
     #[arg(long, group = "expected", value_name = "REVISION")]
     if_revision: Option<u64>,
 }
@@ -113,22 +98,22 @@ pub(super) struct CasArgs {
 /// Which keys to list.
 #[derive(Debug, Args)]
 pub(super) struct ListArgs {
-    /// Only keys that begin with this
+    /// List only keys that start with this prefix
     #[arg(default_value = "")]
     prefix: OsString,
-    /// Only keys after this one
+    /// List only keys that sort after this key
     #[arg(long, default_value = "", value_name = "KEY")]
     after: OsString,
-    /// At most so many; without it, all
+    /// Maximum number of keys to list [default: all]
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..))]
     limit: Option<u32>,
-    /// Without values, and each key as it is
+    /// Print only the keys, one per line
     #[arg(long)]
     keys_only: bool,
-    /// Keys only, with a zero byte behind each instead of a line end, as `xargs -0` takes them
+    /// Print only the keys, each followed by a NUL byte, for `xargs -0`
     #[arg(short = '0', long)]
     null: bool,
-    /// Answer from the state of the first master reached, which may be behind
+    /// Read from any reachable master, even if its data is out of date
     #[arg(long)]
     stale: bool,
 }

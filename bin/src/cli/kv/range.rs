@@ -23,13 +23,13 @@ use std::ffi::OsString;
 /// One key, or many.
 #[derive(Debug, Args)]
 pub(crate) struct Keys {
-    /// The key
+    /// The key, the prefix, or the first key of the range
     pub(super) key: OsString,
-    /// All keys that begin with it
+    /// Select all keys that start with KEY
     #[arg(long)]
     prefix: bool,
-    /// All keys from it up to, and without, this one; '' = up to the last
-    #[arg(long, value_name = "KEY", conflicts_with = "prefix")]
+    /// Select all keys from KEY up to but excluding END; an empty END means no upper bound
+    #[arg(long, value_name = "END", conflicts_with = "prefix")]
     to: Option<OsString>,
 }
 
@@ -84,16 +84,16 @@ pub(crate) fn plain(item: KeyValue) -> pb::KeyValue {
 pub(crate) struct GetArgs {
     #[command(flatten)]
     keys: Keys,
-    /// As it was at this revision
+    /// Read the data as it was at this revision
     #[arg(long, visible_alias = "rev", value_name = "REVISION", value_parser = clap::value_parser!(i64).range(1..))]
     revision: Option<i64>,
-    /// At most so many keys
+    /// Maximum number of keys to read
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(i64).range(1..))]
     limit: Option<i64>,
-    /// Only say how many keys there are
+    /// Print only the number of matching keys
     #[arg(long, conflicts_with = "limit")]
     count: bool,
-    /// Answer from the state of the first master reached, which may be behind
+    /// Read from any reachable master, even if its data is out of date
     #[arg(long)]
     stale: bool,
 }
@@ -133,10 +133,10 @@ impl GetArgs {
 pub(crate) struct WatchArgs {
     #[command(flatten)]
     keys: Keys,
-    /// From this revision on; without it, from now on
+    /// Start at this revision [default: only new changes]
     #[arg(long, visible_alias = "rev", value_name = "REVISION", value_parser = clap::value_parser!(i64).range(1..))]
     revision: Option<i64>,
-    /// End after so many changes; without it, at Ctrl-C
+    /// Exit after this many changes [default: run until Ctrl-C]
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(1..))]
     count: Option<u64>,
 }

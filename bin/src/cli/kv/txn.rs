@@ -19,25 +19,25 @@ use std::ffi::OsString;
 /// Each option may be given several times. Reads come after the changes.
 #[derive(Debug, Args)]
 pub(crate) struct TxnArgs {
-    /// A condition. FIELD: value, version, create, mod or lease; TEST: =, !=, '<' or '>'. A missing key has 0 for each number
+    /// A condition. FIELD is value, version, create, mod or lease. TEST is `=`, `!=`, `'<'` or `'>'`. The numeric fields of a missing key are 0
     #[arg(long = "if", num_args = 4, value_names = ["KEY", "FIELD", "TEST", "OPERAND"], allow_hyphen_values = true)]
     conditions: Vec<OsString>,
-    /// If all conditions hold: set a key
+    /// Set a key if all conditions are true
     #[arg(long, num_args = 2, value_names = ["KEY", "VALUE"], allow_hyphen_values = true)]
     put: Vec<OsString>,
-    /// ... remove a key
+    /// Delete a key if all conditions are true
     #[arg(long, value_name = "KEY")]
     delete: Vec<OsString>,
-    /// ... read a key
+    /// Read a key if all conditions are true
     #[arg(long, value_name = "KEY")]
     get: Vec<OsString>,
-    /// Otherwise, with exit code 1: set a key
+    /// Set a key if any condition is false
     #[arg(long, num_args = 2, value_names = ["KEY", "VALUE"], allow_hyphen_values = true)]
     else_put: Vec<OsString>,
-    /// ... remove a key
+    /// Delete a key if any condition is false
     #[arg(long, value_name = "KEY")]
     else_delete: Vec<OsString>,
-    /// ... read a key
+    /// Read a key if any condition is false
     #[arg(long, value_name = "KEY")]
     else_get: Vec<OsString>,
 }

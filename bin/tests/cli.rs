@@ -249,3 +249,39 @@ fn a_synonym_runs_the_command_that_it_stands_for() {
         assert_wrong_use(&["job", verb, "a/b"], "`a/b` is no job id");
     }
 }
+
+#[test]
+fn a_first_guess_leads_to_the_right_command() {
+    assert_wrong_use(&["put", "a", "b"], "tip: use `quorate kv put` to set a key");
+    assert_wrong_use(&["job", "run", "jobs/web.toml"], "`quorate job apply jobs/web.toml`");
+
+    let error: serde_json::Value = serde_json::from_str(&errors(&run(&["-o", "json", "backup"]))).unwrap();
+    assert!(error["error"]["next"].as_str().unwrap().contains("quorate snapshot save"), "{error}");
+}
+
+#[test]
+fn job_files_can_be_given_as_a_directory_or_with_a_flag() {
+    let directory = std::env::temp_dir().join(format!("quorate-cli-jobs-{}", std::process::id()));
+    std::fs::create_dir_all(&directory).unwrap();
+    for (name, text) in [
+        ("a.toml", "id = 'a'\ncommand = 'true'"),
+        ("b.yaml", "id: b\ncommand: 'true'"),
+        ("c.nomad", "job \"c\" {\n}"),
+    ] {
+        std::fs::write(directory.join(name), text).unwrap();
+    }
+
+    let check = |files: &[&str]| {
+        quorate(&["job", "check", "--offline"]).args(files).current_dir(&directory).output().unwrap()
+    };
+    let valid = [&["."][..], &["-f", "."], &["-f", "a.toml", "-f", "b.yaml"], &["--file=a.toml", "b.yaml"]]
+        .map(check);
+    let nomad = check(&["c.nomad"]);
+    std::fs::remove_dir_all(&directory).unwrap();
+
+    for output in valid {
+        let text = String::from_utf8_lossy(&output.stdout);
+        assert!(output.status.success() && text.contains("job a ") && text.contains("job b "), "{output:?}");
+    }
+    assert!(errors(&nomad).contains("not HCL"), "{nomad:?}");
+}

@@ -1,15 +1,20 @@
 //! The first page of `--help`: the commands under a few headings.
 
+#[cfg(test)]
+pub(super) mod tests;
+
 use clap::{Command, builder::StyledStr};
 use std::fmt::Write as _;
 
 /// The headings and their commands. Each command is listed once, and the most used come first.
-const HEADINGS: [(&str, &[&str]); 8] = [
-    ("Every day", &["status", "doctor", "job", "kv", "executor"]),
-    ("Try it, or run it", &["demo", "dev", "simulate", "server", "agent", "etcd"]),
-    ("Share and coordinate", &["lock", "lease", "elect", "election", "config", "project", "job-type"]),
-    ("Operate a cluster", &["member", "snapshot", "level", "alarm", "import", "recover", "wal", "bench"]),
-    ("Control access", &["certs", "user", "role", "auth", "limit"]),
+pub(super) const HEADINGS: [(&str, &[&str]); 10] = [
+    ("Everyday commands", &["status", "doctor", "job", "kv", "executor"]),
+    ("Demos and testing", &["demo", "dev", "simulate", "bench"]),
+    ("Servers", &["server", "agent", "etcd"]),
+    ("Job administration", &["project", "job-type"]),
+    ("Coordination", &["lock", "lease", "elect", "election", "config"]),
+    ("Cluster operations", &["member", "snapshot", "level", "alarm", "import", "recover", "wal"]),
+    ("Security", &["certs", "user", "role", "auth", "limit"]),
     (
         "Vector database",
         &[
@@ -26,7 +31,7 @@ const HEADINGS: [(&str, &[&str]); 8] = [
         ],
     ),
     ("Data migration", &["source", "worker", "relay", "task"]),
-    ("This program", &["completions", "man", "version"]),
+    ("Other commands", &["completions", "man", "version"]),
 ];
 
 /// The template of the page. clap has only one heading for all commands, so its list is left out, and ours is `before-help`.
@@ -56,32 +61,4 @@ fn entries(root: &Command, names: &[&'static str]) -> StyledStr {
 
     let group = Command::new("group").disable_help_subcommand(true).help_template("{subcommands}");
     group.subcommands(names.iter().map(entry)).render_help()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::cli::Cli;
-    use clap::CommandFactory as _;
-
-    #[test]
-    fn each_command_is_under_one_heading() {
-        let root = Cli::command();
-        let mut commands: Vec<&str> = root.get_subcommands().map(Command::get_name).collect();
-        let mut listed = HEADINGS.map(|(_, names)| names).concat();
-        commands.sort_unstable();
-        listed.sort_unstable();
-
-        assert_eq!(listed, commands);
-    }
-
-    #[test]
-    fn the_page_has_the_daily_commands_first_and_the_options_last() {
-        let page = with_headings(Cli::command()).render_help().to_string();
-        let parts =
-            ["Usage:", "\n\nEvery day:\n  status ", "\n  demo ", "\n\nGlobal options:\n", "--endpoints"];
-        let places = parts.map(|part| page.find(part));
-
-        assert!(places[0].is_some() && places.is_sorted(), "{page}");
-    }
 }

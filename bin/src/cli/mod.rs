@@ -12,10 +12,12 @@ pub(crate) mod credentials;
 mod demo;
 mod doctor;
 mod elect;
+mod endpoints;
 pub(crate) mod etcd;
 mod executor;
 mod executor_name;
 mod feed;
+mod guesses;
 mod help;
 mod import;
 mod import_node;
@@ -40,6 +42,8 @@ mod partition;
 mod project;
 mod query_node;
 mod recover;
+#[cfg(test)]
+mod reference;
 mod role;
 mod segment;
 mod server;
@@ -83,20 +87,21 @@ use std::{
 const ENDPOINT_DEFAULT: &str = "127.0.0.1:7701";
 const EXAMPLES: &str = "\
 Examples:
-  Watch a cluster lose its leader and an executor, and keep its promises:
+  Watch a demo cluster survive the loss of its leader and an executor:
     quorate demo
-  Start a cluster to play with, and leave it running until Ctrl-C:
+  Start a local cluster, which runs until you press Ctrl-C:
     quorate dev
-  Run a command three times on it, and wait for the result:
+  In another terminal, run a job with three tasks and wait for the result:
     quorate job submit --tasks 3 --watch -- echo hello
 
 Exit codes:
-  0  done
-  1  refused by the cluster, or failed
-  2  wrong use: a flag, a key or a value is wrong
-  3  no master answered in time; a change may have been made, if the error says so";
+  0  Success
+  1  The cluster rejected the request, or the operation failed
+  2  Usage error: a flag, an argument or an input file is invalid
+  3  No master responded in time; the error says if a change may have been applied
+  4  `quorate task verify` could not determine whether the data matches";
 
-/// Quorate keeps a cluster's keys, locks and leaders, and runs its jobs, while machines fail.
+/// Quorate is a fault-tolerant cluster master for jobs, keys, locks and leader election.
 #[derive(Debug, Parser)]
 #[command(name = "quorate", version, after_help = EXAMPLES, arg_required_else_help = true)]
 struct Cli {
@@ -109,10 +114,10 @@ struct Cli {
 /// What every command takes.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Shared {
-    /// Client addresses of the masters, by commas; one is enough if it answers [env: QUORATE_ENDPOINTS] [default: 127.0.0.1:7701]
+    /// Comma-separated client addresses of the masters; one reachable master is enough [env: QUORATE_ENDPOINTS] [default: 127.0.0.1:7701]
     #[arg(long, global = true, value_name = "LIST", help_heading = "Global options")]
     pub(crate) endpoints: Option<String>,
-    /// How results and errors are printed
+    /// Output format for results and errors
     #[arg(
         short,
         long,
@@ -120,12 +125,13 @@ pub(crate) struct Shared {
         env = "QUORATE_OUTPUT",
         hide_env_values = true,
         value_enum,
+        value_name = "FORMAT",
         ignore_case = true,
         default_value_t,
         help_heading = "Global options"
     )]
     pub(crate) output: Format,
-    /// How long to try to reach the cluster before giving up
+    /// Time limit for each request to the cluster, including retries
     #[arg(long, global = true, env = "QUORATE_TIMEOUT", hide_env_values = true, value_name = "DURATION", default_value = "10s", value_parser = parse_duration, help_heading = "Global options")]
     pub(crate) timeout: Duration,
     #[command(flatten)]
@@ -180,6 +186,16 @@ impl Shared {
         Ok(self.loaded.get_or_init(|| self.credentials.load()).clone()?.tls.is_some())
     }
 
+    /// Adds advice to a client's failure if one of the endpoints is a peer address.
+    fn explained(&self, failure: Failure) -> Failure {
+        let (Some(Ok(credentials)), Ok(all)) = (self.loaded.get(), self.endpoints()) else { return failure };
+        let Some(address) = endpoints::suspect(&failure, &all) else { return failure };
+
+        // A peer port needs no login, so it is not sent one.
+        let credentials = quorate_net::Credentials { tls: credentials.tls.clone(), ..Default::default() };
+        block(endpoints::explain(failure.clone(), address, &credentials).map(Ok), false).unwrap_or(failure)
+    }
+
     /// Runs a command, then closes the sessions that it opened in the cluster.
     async fn closing(&self, command: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
         let result = command.await;
@@ -191,140 +207,140 @@ impl Shared {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Show a cluster surviving the crash of its leader and of an executor
+    /// Watch a demo cluster survive the loss of its leader and an executor
     Demo(demo::DemoArgs),
-    /// Run a cluster of three masters and two executors on this machine until Ctrl-C
+    /// Run a local development cluster with three masters and two executors
     Dev(dev::DevArgs),
-    /// Try failures on your own jobs and fleet, before they happen
+    /// Simulate failures and deployments against your own jobs and machines
     Simulate(Box<simulate::SimulateArgs>),
-    /// Run one master
+    /// Run a master
     Server(Box<server::ServerArgs>),
-    /// Run one master with etcd's flags, in the place of an etcd
+    /// Run a master as a drop-in replacement for etcd
     #[command(disable_help_flag = true)]
     Etcd {
-        /// See `quorate etcd --help`
+        /// Flags in etcd's syntax; `quorate etcd --help` lists them
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         flags: Vec<String>,
     },
-    /// Run one executor
+    /// Run an executor, which runs tasks on this machine
     Agent(Box<agent::AgentArgs>),
-    /// Submit, watch and cancel jobs, and read what they wrote
+    /// Apply, submit, inspect and cancel jobs, and read their logs
     #[command(subcommand)]
     Job(job::JobCommand),
-    /// Register programs as types of jobs
+    /// Register programs as custom job types
     #[command(subcommand)]
     JobType(job_type::JobTypeCommand),
-    /// Give groups of jobs a quota and a priority
+    /// Manage projects, which give groups of jobs a quota and a priority
     #[command(subcommand)]
     Project(project::ProjectCommand),
-    /// List and remove executors
+    /// List, inspect, drain and remove executors
     #[command(subcommand)]
     Executor(executor::ExecutorCommand),
-    /// Add, list and move the sources of a data migration
+    /// Manage the databases and files that migrations copy from
     #[command(subcommand)]
     Source(migration::SourceCommand),
-    /// Run, list and remove the workers of a data migration
+    /// Run, list and remove migration workers
     #[command(subcommand)]
     Worker(migration::WorkerCommand),
-    /// Keep copies of sources on their workers' disks
+    /// Manage relays, which buffer a source's changes on a worker's disk
     #[command(subcommand)]
     Relay(migration::RelayCommand),
-    /// Start, pause, resume and stop the tasks that copy sources
+    /// Start, monitor, verify and stop migration tasks
     #[command(subcommand)]
     Task(migration::TaskCommand),
     /// Read and write the key-value store
     #[command(subcommand)]
     Kv(kv::KvCommand),
-    /// Grant, renew and revoke leases, whose keys go when they end
+    /// Grant, renew and revoke leases, which make keys expire
     #[command(subcommand)]
     Lease(lease::LeaseCommand),
-    /// Take a lock, and run a command while it is held
+    /// Run a command while holding a distributed lock
     Lock(lock::LockArgs),
-    /// Run a command while this process leads, on Quorate or on any etcd
+    /// Run a command only on the elected leader, using Quorate or etcd
     Elect(elect::ElectArgs),
-    /// Stand for leader beside `etcdctl elect`, and see who leads
+    /// Join or observe an election that is compatible with `etcdctl elect`
     #[command(subcommand)]
     Election(lock::ElectionCommand),
-    /// Take over the keys of an etcd, or the configuration of a Raft node
+    /// Import data from etcd, or convert a su225/raft node's configuration
     #[command(subcommand)]
     Import(import::ImportCommand),
-    /// Create, list and drop collections of a vector database
+    /// Create, load and drop collections
     #[command(subcommand)]
     Collection(collection::CollectionCommand),
-    /// Create, list and drop partitions of collections
+    /// Create, list and drop the partitions of a collection
     #[command(subcommand)]
     Partition(partition::PartitionCommand),
-    /// See how full the segments of collections are, and seal them
+    /// Inspect, seal and delete segments
     #[command(subcommand)]
     Segment(segment::SegmentCommand),
-    /// See which writer owns each channel, and how far it has read
+    /// Show the writer and the checkpoint of each channel
     #[command(subcommand)]
     Channel(channel::ChannelCommand),
-    /// See how full the query nodes are, and drain them
+    /// List and drain query nodes
     #[command(subcommand)]
     QueryNode(query_node::QueryNodeCommand),
-    /// List and remove the proxies, writers and query nodes of a vector database
+    /// List and remove registered proxies, writers and query nodes
     #[command(subcommand)]
     Participant(participant::ParticipantCommand),
-    /// See up to which timestamp rows are written and read
+    /// Show and configure time ticks, the watermarks for writes and reads
     #[command(subcommand)]
     Tick(participant::TickCommand),
-    /// Create, list and drop tenants of a vector database
+    /// Create, list and drop tenants
     #[command(subcommand)]
     Tenant(tenant::TenantCommand),
-    /// Load, read, change and watch the settings that your programs share
+    /// Manage the shared configuration of your applications
     #[command(subcommand)]
     Config(configuration::ConfigCommand),
-    /// Get ids that are given only once
+    /// Allocate unique IDs
     #[command(subcommand)]
     Id(partition::IdCommand),
-    /// Get timestamps, and read them
+    /// Allocate and decode cluster-wide timestamps
     #[command(subcommand)]
     Tso(tso::TsoCommand),
-    /// List, add, remove, replace and promote masters, and say who leads
+    /// List, add, remove and replace masters, and transfer leadership
     #[command(subcommand)]
     Member(member::MemberCommand),
-    /// Make the certificates of masters, executors and users
+    /// Create a CA and TLS certificates for masters, executors and users
     #[command(subcommand)]
     Certs(certs::CertsCommand),
-    /// Add and delete users, and give them roles
+    /// Manage users, their passwords and their roles
     #[command(subcommand)]
     User(user::UserCommand),
-    /// Add and delete roles, and give them rights
+    /// Manage roles and their permissions
     #[command(subcommand)]
     Role(role::RoleCommand),
-    /// Make rights count, and choose what the audit log has
+    /// Enable or disable access control, and configure the audit log
     #[command(subcommand)]
     Auth(user::AuthCommand),
-    /// Show and set how much each user and each address may take
+    /// Set rate and resource limits for users and client addresses
     #[command(subcommand)]
     Limit(limit::LimitCommand),
-    /// List and take back what keeps the cluster from taking more data
+    /// List and clear alarms
     #[command(subcommand)]
     Alarm(alarm::AlarmCommand),
-    /// Show, hold and release the feature level: for upgrades, and for going back
+    /// Show or hold the feature level, for upgrades and downgrades
     #[command(subcommand)]
     Level(level::LevelCommand),
-    /// Show what each master says of itself
+    /// Show the role, log position and alarms of each master
     Status(status::StatusArgs),
-    /// Say what is wrong with the cluster, and what to do about it
+    /// Diagnose problems in the cluster, and recommend fixes
     Doctor(doctor::DoctorArgs),
-    /// Save the state of the cluster to a file, and make a new cluster of it
+    /// Save, inspect and restore backups
     #[command(subcommand)]
     Snapshot(snapshot::SnapshotCommand),
-    /// Make a master whose cluster has lost its majority for good a cluster of one
+    /// Recover from permanent quorum loss with one surviving master
     Recover(recover::RecoverArgs),
-    /// Look into the data directory of a master that does not run
+    /// Inspect, verify or repair the write-ahead log of a stopped master
     #[command(subcommand)]
     Wal(wal::WalCommand),
-    /// Measure how many requests a cluster answers, and how long they wait
+    /// Measure throughput, latency and failover time
     #[command(subcommand)]
     Bench(bench::BenchCommand),
-    /// Print the script that completes commands and flags in a shell
+    /// Print a shell completion script
     Completions(manual::CompletionsArgs),
-    /// Write the manual pages into a directory
+    /// Write man pages to a directory
     Man(manual::ManArgs),
-    /// Print the version of this program
+    /// Print the version of this binary
     Version,
 }
 
@@ -352,7 +368,7 @@ pub(crate) fn main() -> ExitCode {
     let matches = help::with_headings(definition()).try_get_matches_from(&words);
     let cli = match matches.and_then(|mut matches| Cli::from_arg_matches_mut(&mut matches)) {
         Ok(cli) => cli,
-        Err(error) => return wrong_arguments(&error),
+        Err(error) => return wrong_arguments(error),
     };
 
     let format = cli.shared.output;
@@ -375,9 +391,12 @@ pub(crate) fn main() -> ExitCode {
     }
 }
 
-fn run(cli: Cli) -> Result<(), Failure> {
-    let shared = cli.shared;
-    match cli.command {
+fn run(Cli { shared, command }: Cli) -> Result<(), Failure> {
+    dispatch(command, &shared).map_err(|failure| shared.explained(failure))
+}
+
+fn dispatch(command: Command, shared: &Shared) -> Result<(), Failure> {
+    match command {
         Command::Server(_) | Command::Agent(_) | Command::Etcd { .. } | Command::Dev(_)
             if shared.credentials != Default::default() =>
         {
@@ -386,51 +405,51 @@ fn run(cli: Cli) -> Result<(), Failure> {
         }
         Command::Demo(args) => block(demo::run(args, shared.output), true),
         Command::Dev(args) => block(dev::run(args, shared.output), true),
-        Command::Simulate(args) => block(simulate::run(*args, &shared), false),
+        Command::Simulate(args) => block(simulate::run(*args, shared), false),
         Command::Server(args) => args.run(shared.output),
         Command::Etcd { flags } => etcd::run(flags),
-        Command::Agent(args) => args.run(&shared),
-        Command::Job(command) => block(shared.closing(command.run(&shared)), false),
-        Command::Executor(command) => block(shared.closing(command.run(&shared)), false),
-        Command::Source(command) => block(shared.closing(command.run(&shared)), false),
-        Command::Relay(command) => block(shared.closing(command.run(&shared)), false),
-        Command::Task(command) => block(shared.closing(command.run(&shared)), false),
+        Command::Agent(args) => args.run(shared),
+        Command::Job(command) => block(shared.closing(command.run(shared)), false),
+        Command::Executor(command) => block(shared.closing(command.run(shared)), false),
+        Command::Source(command) => block(shared.closing(command.run(shared)), false),
+        Command::Relay(command) => block(shared.closing(command.run(shared)), false),
+        Command::Task(command) => block(shared.closing(command.run(shared)), false),
         Command::Worker(command) => {
-            block_on(1 + u16::from(command.lasts()), shared.closing(command.run(&shared)))
+            block_on(1 + u16::from(command.lasts()), shared.closing(command.run(shared)))
         }
-        Command::Kv(command) => block(shared.closing(command.run(&shared)), false),
-        Command::Lease(command) => block(shared.closing(command.run(&shared)), false),
-        Command::Elect(args) => block(args.run(&shared), false),
-        Command::Election(command) => block(shared.closing(command.run(&shared)), false),
-        Command::Import(command) => block(shared.closing(command.run(&shared)), false),
-        Command::Lock(args) => block(shared.closing(args.run(&shared, bytes::Bytes::new())), false),
-        Command::Collection(command) => block(shared.closing(command.run(&shared)), false),
-        Command::Partition(command) => block(shared.closing(command.run(&shared)), false),
-        Command::Id(command) => block(shared.closing(command.run(&shared)), false),
-        Command::Segment(command) => block(shared.closing(command.run(&shared)), false),
-        Command::Channel(command) => block(shared.closing(command.run(&shared)), false),
-        Command::QueryNode(command) => block(shared.closing(command.run(&shared)), false),
-        Command::Participant(command) => block(shared.closing(command.run(&shared)), false),
-        Command::Tick(command) => block(shared.closing(command.run(&shared)), false),
-        Command::JobType(command) => block(shared.closing(command.run(&shared)), false),
-        Command::Project(command) => block(shared.closing(command.run(&shared)), false),
-        Command::Tenant(command) => block(shared.closing(command.run(&shared)), false),
-        Command::Config(command) => block(shared.closing(command.run(&shared)), false),
-        Command::Tso(command) => block(shared.closing(command.run(&shared)), false),
-        Command::Member(command) => block(shared.closing(command.run(&shared)), false),
+        Command::Kv(command) => block(shared.closing(command.run(shared)), false),
+        Command::Lease(command) => block(shared.closing(command.run(shared)), false),
+        Command::Elect(args) => block(args.run(shared), false),
+        Command::Election(command) => block(shared.closing(command.run(shared)), false),
+        Command::Import(command) => block(shared.closing(command.run(shared)), false),
+        Command::Lock(args) => block(shared.closing(args.run(shared, bytes::Bytes::new())), false),
+        Command::Collection(command) => block(shared.closing(command.run(shared)), false),
+        Command::Partition(command) => block(shared.closing(command.run(shared)), false),
+        Command::Id(command) => block(shared.closing(command.run(shared)), false),
+        Command::Segment(command) => block(shared.closing(command.run(shared)), false),
+        Command::Channel(command) => block(shared.closing(command.run(shared)), false),
+        Command::QueryNode(command) => block(shared.closing(command.run(shared)), false),
+        Command::Participant(command) => block(shared.closing(command.run(shared)), false),
+        Command::Tick(command) => block(shared.closing(command.run(shared)), false),
+        Command::JobType(command) => block(shared.closing(command.run(shared)), false),
+        Command::Project(command) => block(shared.closing(command.run(shared)), false),
+        Command::Tenant(command) => block(shared.closing(command.run(shared)), false),
+        Command::Config(command) => block(shared.closing(command.run(shared)), false),
+        Command::Tso(command) => block(shared.closing(command.run(shared)), false),
+        Command::Member(command) => block(shared.closing(command.run(shared)), false),
         Command::Certs(command) => command.run(shared.output),
-        Command::User(command) => block(shared.closing(command.run(&shared)), false),
-        Command::Role(command) => block(shared.closing(command.run(&shared)), false),
-        Command::Auth(command) => block(shared.closing(command.run(&shared)), false),
-        Command::Limit(command) => block(shared.closing(command.run(&shared)), false),
-        Command::Alarm(command) => block(shared.closing(command.run(&shared)), false),
-        Command::Level(command) => block(shared.closing(command.run(&shared)), false),
-        Command::Status(args) => block(args.run(&shared), false),
-        Command::Doctor(args) => block(args.run(&shared), false),
-        Command::Snapshot(command) => command.run(&shared),
+        Command::User(command) => block(shared.closing(command.run(shared)), false),
+        Command::Role(command) => block(shared.closing(command.run(shared)), false),
+        Command::Auth(command) => block(shared.closing(command.run(shared)), false),
+        Command::Limit(command) => block(shared.closing(command.run(shared)), false),
+        Command::Alarm(command) => block(shared.closing(command.run(shared)), false),
+        Command::Level(command) => block(shared.closing(command.run(shared)), false),
+        Command::Status(args) => block(args.run(shared), false),
+        Command::Doctor(args) => block(args.run(shared), false),
+        Command::Snapshot(command) => command.run(shared),
         Command::Recover(args) => args.run(shared.output),
         Command::Wal(command) => command.run(shared.output),
-        Command::Bench(command) => block_on(command.threads(), shared.closing(command.run(&shared))),
+        Command::Bench(command) => block_on(command.threads(), shared.closing(command.run(shared))),
         Command::Completions(args) => args.run(Cli::command()),
         Command::Man(args) => args.run(Cli::command()),
         Command::Version => print_version(shared.output),
@@ -483,21 +502,24 @@ fn finish<T>(
 }
 
 /// Prints what clap returns: help and version go to stdout with exit code 0, everything else is wrong use.
-fn wrong_arguments(error: &clap::Error) -> ExitCode {
+fn wrong_arguments(mut error: clap::Error) -> ExitCode {
     let shows_help = matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayVersion);
     let json = std::env::var("QUORATE_OUTPUT").is_ok_and(|format| format.eq_ignore_ascii_case("json"));
     let default = if json { Format::Json } else { Format::Table };
     let arguments = || std::env::args_os().map(|argument| argument.to_string_lossy().into_owned());
 
     if shows_help && let Some(flag) = arguments::help_behind_a_value(&definition(), arguments().skip(1)) {
-        let failure = Failure::usage(format!("{flag} asks for help, and nothing was done"))
-            .with_next(format!("if it is a value, write it behind `--`, as in `-- {flag}`"));
+        let failure = Failure::usage(format!("{flag} asks for help, so the command was not run"))
+            .with_next(format!("to pass it as a value, put it after `--`, as in `-- {flag}`"));
         output::failure::print(&failure, arguments::wanted(arguments(), default));
         return ExitCode::from(&failure);
     }
 
-    let arguments = arguments();
-    if shows_help || arguments::wanted(arguments, default) == Format::Table {
+    let tips = match shows_help {
+        true => Vec::new(),
+        false => guesses::improve(&mut error, &definition(), &Vec::from_iter(arguments().skip(1))),
+    };
+    if shows_help || arguments::wanted(arguments(), default) == Format::Table {
         // If the stream is closed, there is nobody to tell.
         let _gone = error.print();
         return ExitCode::from(if shows_help { 0 } else { 2 });
@@ -505,7 +527,8 @@ fn wrong_arguments(error: &clap::Error) -> ExitCode {
 
     let text = error.render().to_string();
     let message = text.lines().next().unwrap_or_default().trim_start_matches("error: ").to_owned();
-    let failure = Failure::usage(message).with_next("see --help");
+    let next = if tips.is_empty() { "see --help".to_owned() } else { tips.join("; ") };
+    let failure = Failure::usage(message).with_next(next);
     output::failure::print(&failure, Format::Json);
     ExitCode::from(&failure)
 }

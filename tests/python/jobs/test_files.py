@@ -42,7 +42,7 @@ def test_each_mistake_is_named_with_its_line() -> None:
         fleet.agent("one", "--labels", "zone=a")
         for text, code, *words in [
             (head + "taks = 3\nkeep = 5", 2, "line 3: taks: there is no such key; is it `tasks`?", "line 4: keep: `5` is not a duration"),
-            (head + '[resources]\nmemory = "2 GB"', 2, "line 4: resources.memory: `2 GB` is wrong", "1GiB"),
+            (head + '[resources]\nmemory = "2 GB"', 2, "line 4: resources.memory: `2 GB` is ambiguous", "1GiB"),
             (head + "tasks = 0", 2, "line 3: tasks is 0: a batch job has at least one", "only a service"),
             (head + 'placement.required = ["zone", "!gpu = 1"]', 2, "line 3: placement.required[1]", "only with the name"),
             (head + 'stop_timeout = "1h"', 2, "line 3: stop_timeout in milliseconds is 3600000"),

@@ -91,7 +91,7 @@ def sync(copy: Copy, replica: Database) -> tuple[float, float]:
     end = copy.source.position()
     log, offset = end.split(":")
 
-    ours = seconds(lambda: (copy.cluster("task resume s"), wait_for(copy, "position", end)))
+    ours = seconds(lambda: (copy.cluster("task resume s --no-wait"), wait_for(copy, "position", end)))
     copy.cluster("task pause s")
     return ours, seconds(lambda: execute(replica, f"START SLAVE; DO MASTER_POS_WAIT('{log}', {offset}); STOP SLAVE"))
 

@@ -110,7 +110,7 @@ def test_it_starts_with_all_that_it_had(archive):
     shared = archive.place / "shared-dir"
     archive.ask("source", "delete", "shop")
     archive.start("worker", "--endpoints", ENDPOINT, "worker", "run", "--name", "w", "--shared-dir", shared)
-    archive.ask("task", "resume", "copy")
+    archive.ask("task", "resume", "copy", "--no-wait")
     eventually("its position", lambda: printed(archive, "task")["subtasks"][0]["position"] == subtask["position"])
 
 
@@ -201,7 +201,7 @@ def test_its_task_goes_on_from_its_checkpoint(archive):
     archive.master("master-1")
     archive.ask("source", "delete", "shop")
     archive.start("worker", "--endpoints", ENDPOINT, "worker", "run", "--name", "new", "--shared-dir", shared)
-    archive.ask("task", "resume", "copy")
+    archive.ask("task", "resume", "copy", "--no-wait")
 
     eventually("the later line", lambda: json.loads(checkpoint.read_text())["bytes"] > before["bytes"])
     assert target.read_bytes() == marked + b"a later line\n"

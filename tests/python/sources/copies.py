@@ -69,7 +69,18 @@ class Copy:
 
     def start(self, instance: dict[str, object] | None = None, **keys: object) -> None:
         self.write(instance, **keys)
-        self.cluster(f"task start {self.name}.json")
+        self.cluster(f"task start {self.name}.json --timeout 30s")
+
+    def submit(self, instance: dict[str, object] | None = None, **keys: object) -> None:
+        """Starts the task without waiting: it may pause soon, or the test must meet it early in its load."""
+        self.write(instance, **keys)
+        self.cluster(f"task start {self.name}.json --no-wait")
+
+    def cannot_start(self, text: str, **keys: object) -> None:
+        """Starts a task that pauses at an error with this text before it copies a row."""
+        self.write(**keys)
+        assert text in self.cluster(f"task start {self.name}.json --timeout 30s", code=1)
+        self.error(text)
 
     def command(self, verb: str, *flags: str) -> subprocess.CompletedProcess[str]:
         """Runs `task check`, `verify` or `cutover`."""
@@ -85,7 +96,7 @@ class Copy:
         assert not status["error"] or any(text in status["error"] for text in passing), status["error"]
 
         if LOST_WARNINGS in (status["error"] or ""):
-            self.cluster(f"task resume {self.name}")
+            self.cluster(f"task resume {self.name} --no-wait")
         return status
 
     def error(self, text: str) -> str:

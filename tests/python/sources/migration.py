@@ -29,8 +29,8 @@ class Migration(Fleet):
         pathlib.Path(f"{name}.log").touch()
         return self(f"source create - {flags}", json.dumps({"source-id": name, "kind": "file", "from": {"path": f"{name}.log"}, **keys}), code)
 
-    def task(self, name: str, *sources: object, code: int = 0, **keys: object) -> str:
-        return self("task start -", json.dumps({"name": name, "sources": sources, "target": name, **keys}), code)
+    def task(self, name: str, *sources: object, code: int = 0, flags: str = "", **keys: object) -> str:
+        return self(f"task start - {flags}", json.dumps({"name": name, "sources": sources, "target": name, **keys}), code)
 
     def row(self, line: str, **wanted: object) -> dict[str, Any]:
         """Waits for a row of a list that has these values, or these texts in them."""

@@ -19,7 +19,7 @@ def test_an_error_pauses_at_its_transaction_until_it_is_mended_skipped_or_replac
     source("INSERT INTO s.t VALUES (4, 'd')")
     at = source.position()
     source("BEGIN; DELETE FROM s.t WHERE id = 1; INSERT INTO s.t VALUES (5, 'e'); COMMIT")
-    cluster("task resume s")
+    cluster("task resume s --no-wait")
     has(copy.error("Duplicate entry"), f"the transaction at {at} ", "INSERT INTO `s`.`t`")
     assert target("SELECT id FROM s.t") == [["1"], ["2"], ["3"], ["4"], ["5"]]
     target("DELETE FROM s.t WHERE id = 5")
@@ -147,8 +147,7 @@ def test_the_check_names_what_would_fail_and_changes_nothing(copy):
     has(checked.stdout, "lacks the rights UPDATE, DELETE, CREATE, DROP, ALTER, INDEX on `s`", "on `dm_meta`")
 
     source("DROP TABLE s.old")
-    copy.start()
-    copy.error("`s`.`t` has rows in the target")
+    copy.cannot_start("`s`.`t` has rows in the target")
     assert target("SELECT * FROM s.t; SHOW TABLES IN s") == [["8"], ["t"]]
 
 
@@ -286,8 +285,7 @@ def test_a_table_that_would_get_other_values_is_not_written(copy, mode, columns,
 
     copy.source("SET GLOBAL binlog_row_metadata = MINIMAL")
     try:
-        copy.write(task_mode=mode)
-        run(*copy.cluster.words, "task", "start", "s.json", check=False)
+        copy.submit(task_mode=mode)
         copy.error(said)
         has(run(*copy.cluster.words, "task", "check", *copy.files.split(), check=False).stdout, said)
     finally:
@@ -295,8 +293,7 @@ def test_a_table_that_would_get_other_values_is_not_written(copy, mode, columns,
 
 
 def test_a_server_is_copied_into_itself_only_by_a_route(copy):
-    copy.start(target_database=copy.source.login())
-    copy.error("the source's own server")
+    copy.cannot_start("the source's own server", target_database=copy.source.login())
     copy.cluster("task stop s")
 
     routes = {"aside": {"schema-pattern": "s", "target-schema": "s2"}}
@@ -342,7 +339,7 @@ def test_what_cannot_be_read_of_tables_that_are_left_out_does_not_pause(copy):
     source(f"{as_statement} DELETE FROM tools.sums")
     copy.error("a table of the task through `tools`.`sums`")
     source("DROP TRIGGER tools.feed")
-    copy.cluster("task resume s")
+    copy.cluster("task resume s --no-wait")
     copy.error("has been changed since")
 
     ignore = {"schema-pattern": "tools", "events": ["all dml"], "action": "Ignore"}
@@ -359,7 +356,7 @@ def test_what_cannot_be_read_of_tables_that_are_left_out_does_not_pause(copy):
 def test_a_table_that_an_update_adds_is_not_taken_without_its_rows(copy):
     def update(*schemas):
         copy.write(block_allow_list={"own": {"do-dbs": schemas}})
-        for command in "pause s", "update s.json", "resume s":
+        for command in "pause s", "update s.json", "resume s --no-wait":
             copy.cluster(f"task {command}")
 
     copy.source("CREATE DATABASE s2; CREATE TABLE s2.t LIKE s.t")
@@ -391,8 +388,7 @@ def test_a_new_column_with_values_of_the_servers_choice_pauses_unless_the_table_
 def test_a_table_whose_printed_definition_is_not_its_own_is_created_by_hand(copy, column):
     table = f"CREATE TABLE s.u (id INT PRIMARY KEY, v {column})"
     copy.source(f"{table}; INSERT INTO s.u VALUES (1, '👍')")
-    copy.start()
-    copy.error("create `s`.`u` yourself")
+    copy.cannot_start("create `s`.`u` yourself")
 
     copy.target(f"CREATE DATABASE s; {table}")
     copy.cluster("task resume s")
@@ -400,16 +396,14 @@ def test_a_table_whose_printed_definition_is_not_its_own_is_created_by_hand(copy
 
 
 def test_a_task_that_would_copy_nothing_says_so(copy):
-    copy.start(block_allow_list={"own": {"do-dbs": ["typo"]}})
-    copy.error("takes no schema")
+    copy.cannot_start("takes no schema", block_allow_list={"own": {"do-dbs": ["typo"]}})
     copy.cluster("task stop s")
     copy.start()
     copy.catch_up()
 
     copy.cluster("task stop s")
     copy.target("DROP DATABASE s")
-    copy.start()
-    copy.error("none of its tables")
+    copy.cannot_start("none of its tables")
     copy.cluster("task stop s")
     copy.cluster("task start s.json --remove-meta")
     copy.assert_equal()

@@ -81,7 +81,7 @@ def test_the_snapshot_of_a_frozen_worker_does_not_hold_up_its_source(kind):
 
         frozen = cluster.worker("frozen", lease=SHORT)
         copy = Copy(cluster, source, target, "s")
-        copy.start({"mydumper": {"statement-size": 1}})
+        copy.submit({"mydumper": {"statement-size": 1}})
         wait_until(
             "the load", lambda: target("SELECT 1 FROM information_schema.PROCESSLIST WHERE STATE = 'User sleep'")
         )
@@ -158,7 +158,7 @@ def test_a_task_follows_a_failover_of_its_source(kind):
         primary("INSERT INTO s.heap VALUES (3)")
         wait_until("the replica", lambda: contents(replica, "s") == contents(primary, "s"))
         primary.server.kill()
-        cluster("task resume s")
+        has(cluster("task resume s --timeout 30s", code=1), "refused")
         copy.error("refused")
 
         # It takes the address, as behind a proxy or a virtual address.
@@ -184,8 +184,7 @@ def test_a_source_that_does_not_log_all_changes_is_refused(kind):
         cluster.worker("w")
 
         copy = Copy(cluster, source, primary, "s")
-        copy.start()
-        copy.error("leaves `s` out of its log")
+        copy.cannot_start("leaves `s` out of its log")
 
         def checked():
             return run(*cluster.words, "task", "check", *copy.files.split(), check=False).stdout

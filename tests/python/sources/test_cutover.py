@@ -18,7 +18,7 @@ def test_a_cut_over_needs_the_end_of_the_writes_and_equal_tables(copy):
     copy.catch_up()
 
     with source.repeating("UPDATE s.t SET v = UUID() WHERE id = 1; DO SLEEP(0.01)"):
-        has(copy.command("cutover", "--wait=1s").stderr, "source db is still written to")
+        has(copy.command("cutover", "--wait=1s").stderr, "source db is still receiving writes")
 
     target("UPDATE s.t SET v = 'B' WHERE id = 2")
     refused = copy.command("cutover", SOON)
@@ -26,7 +26,7 @@ def test_a_cut_over_needs_the_end_of_the_writes_and_equal_tables(copy):
 
     copy.cluster("task pause s")
     source("UPDATE s.t SET v = 'B' WHERE id = 2; BEGIN; INSERT s.n VALUES (41); ROLLBACK")
-    has(copy.command("cutover", SOON).stderr, "and the task does not run")
+    has(copy.command("cutover", SOON).stderr, "and the task is not running")
 
     copy.cluster("task resume s")
     for _ in ("at first", "as after an interruption"):
@@ -35,8 +35,7 @@ def test_a_cut_over_needs_the_end_of_the_writes_and_equal_tables(copy):
         has(said, "ALTER TABLE `s`.`n` AUTO_INCREMENT = 42", "task s is stopped")
 
     source("DROP DATABASE s")
-    copy.start()
-    copy.error("was cut over")
+    copy.cannot_start("was cut over")
     assert len(target("SELECT * FROM s.t")) == 3
 
 

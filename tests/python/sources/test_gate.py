@@ -51,7 +51,7 @@ def test_a_column_that_is_computed_in_another_time_zone_pauses(copy, is_loaded):
     copy.source("CREATE TABLE s.u (at TIMESTAMP, day DATE AS (DATE(at)) STORED)")
     insert = "SET time_zone = '+08:00'; INSERT s.u (at) VALUES ('2024-01-02 {}')"
     copy.source(insert.format("12:00" if is_loaded else "03:00"))
-    copy.start()
+    copy.submit()
 
     if is_loaded:
         has(copy.command("check").stdout, "computes day from a TIMESTAMP")
@@ -83,7 +83,7 @@ def test_an_update_that_leaves_a_parent_out_pauses(copy):
     copy.catch_up()
 
     copy.write(block_allow_list={"own": {"do-tables": [{"db-name": "s", "tbl-name": "u"}]}})
-    for command in "pause s", "update s.json", "resume s":
+    for command in "pause s", "update s.json", "resume s --no-wait":
         copy.cluster(f"task {command}")
     copy.error("cascades from `s`.`t`")
 
@@ -127,7 +127,7 @@ def test_a_task_begins_at_a_dump_whose_tables_have_changed_since(copy):
     copy.source("ALTER TABLE s.u ADD c INT FIRST; DROP TABLE s.old; INSERT s.u VALUES (1, 2, NOW(3))")
     copy.source("ALTER TABLE s.u ADD INDEX (b); RENAME TABLE s.u TO s.new")
 
-    copy.start({"meta": {"binlog-name": log, "binlog-pos": int(offset)}}, task_mode="incremental")
+    copy.submit({"meta": {"binlog-name": log, "binlog-pos": int(offset)}}, task_mode="incremental")
     copy.error("has b as datetime,")
     copy.target("ALTER TABLE s.u MODIFY b DATETIME(3)")
     assert copy.command("check").returncode == 0
@@ -149,7 +149,7 @@ def test_a_partition_that_is_exchanged_during_the_load_is_exchanged_once(copy):
     copy.target("CREATE DATABASE s; CREATE TABLE s.t (id INT PRIMARY KEY, v TEXT)")
 
     with copy.target.repeating("SET autocommit = 0; REPLACE s.t VALUES (2, ''); DO SLEEP(0.1)"):
-        copy.start({"mydumper": {"statement-size": 1}, "loader": {"pool-size": 1}})
+        copy.submit({"mydumper": {"statement-size": 1}, "loader": {"pool-size": 1}})
         wait_until("the first row", lambda: copy.target("SELECT * FROM s.t"))
         copy.source("ALTER TABLE s.u EXCHANGE PARTITION p WITH TABLE s.v")
     copy.assert_equal()

@@ -54,7 +54,7 @@ def test_what_is_committed_after_the_start_is_copied(cluster):
 
     db.server.kill()
     late = json.dumps({"name": "late", "sources": ["db"], "target": "late"})
-    has(cluster("--timeout 2s task start -", late, 1), "has not begun", "is not copied")
+    has(cluster("task start -", late, 1), "task late on db is paused", "refused", "are not copied")
 
 
 def test_settings_that_the_worker_cannot_follow_fail_the_check(cluster):
@@ -125,7 +125,7 @@ def test_a_damaged_log_pauses_the_task(kind, cluster):
         file.seek(log.read_bytes().rindex(b"as it was"))
         file.write(b"A")
 
-    cluster("task resume t")
+    cluster("task resume t --no-wait")
     skip(cluster, "wrong checksum")
     assert inserted(db.copied()) == [2]
 
@@ -173,7 +173,7 @@ def test_a_task_does_not_begin_inside_a_transaction(cluster):
     log, offset, *_ = [event for event in db("SHOW BINLOG EVENTS") if event[2] == "Table_map"][-1]
 
     late = {"name": "late", "sources": [{"source-id": "db", "from": f"{log}:{offset}"}], "target": "late"}
-    cluster("task start -", json.dumps(late))
+    cluster("task start - --no-wait", json.dumps(late))
     cluster.row("task status late", stage="Paused", error="its beginning is missing")
 
 
@@ -193,7 +193,7 @@ def test_another_server_at_the_same_address_is_not_read_at_the_old_offset(cluste
     other.port = db.port
     other.start("--server-id=2")
 
-    cluster("task resume t")
+    cluster("task resume t --no-wait")
     skip(cluster, "than the one that was read", f"--to {same_place}")
     assert inserted(other.copied()) == list(range(1, 20))
 

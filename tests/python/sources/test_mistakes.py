@@ -49,7 +49,7 @@ def test_what_cannot_be_done_changes_nothing_and_says_why() -> None:
         has(cluster.task("u", "s", "none", code=1), "source none: there is none")
         has(cluster.task("u", "s", target="t", code=1), "task t on s writes there")
         has(cluster.task("u", "s", target="/tmp", code=2), "relative")
-        has(cluster("task stop", code=2), "nothing is named")
+        has(cluster("task stop", code=2), "no subtasks are selected")
         has(cluster("level hold 6", code=1), "source s needs feature level 7")
         assert cluster.json("task resume t") == {"changed": False, "notes": ["task t on s is Running already: nothing is done"]}
         has(cluster("relay pause -s s"), "is not there: nothing is done")
@@ -66,7 +66,7 @@ def test_a_target_that_is_gone_or_not_ours_pauses_its_task() -> None:
         grow("s")
         os.mkdir("theirs")
         pathlib.Path("theirs/s").touch()
-        cluster.task("theirs", "s")
+        has(cluster.task("theirs", "s", code=1), "no task has written it")
         cluster.row("task status theirs", stage="Paused", error="no task has written it")
         assert os.listdir("theirs") == ["s"] and read("theirs/s") == b""
         cluster.task("t", "s")
@@ -88,7 +88,7 @@ def test_a_target_that_is_gone_or_not_ours_pauses_its_task() -> None:
         has(cluster.task("in", "s", code=1), "the file of the source itself")
         os.mkdir("in")
         pathlib.Path("in/s").write_bytes(b"another file\n" * 1000)
-        cluster.task("t", "s")
+        cluster.task("t", "s", flags="--no-wait")
         cluster.row("task status t", stage="Paused", error="go on in this one")
 
 
@@ -112,7 +112,7 @@ def test_a_password_reaches_only_the_worker() -> None:
         account = {"host": "127.0.0.1", "port": 9, "user": "u"}
         said = cluster("source create -", json.dumps({"source-id": "db", "from": {**account, "password": PASSWORD}}))
         said += cluster.task("t", "db", password=PASSWORD, code=1)
-        has(said, "task t on db has not begun")
+        has(said, "task t on db is paused by an error")
         cluster.row("task status", error="u@127.0.0.1:9")
         said += "".join(cluster(line) + cluster(f"-o json {line}") for line in ("source list", "task status", "kv list /_frame/"))
         said += json.dumps([cluster.http("GET", f"/api/v1/{path}?with_status=true") for path in ("sources", "tasks")])

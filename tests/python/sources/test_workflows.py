@@ -154,7 +154,7 @@ def test_the_relay_log_has_what_the_source_has_lost() -> None:
         cluster("relay pause -s s")
         cluster.row("relay status", stage="Paused")
         os.remove("s.log")
-        cluster.task("t", "s")
+        cluster.task("t", "s", flags="--no-wait")
         cluster.row("task status", stage="Paused", error="No such file")
         assert read("t/s") == whole
         pathlib.Path("s.log").write_bytes(whole)
@@ -170,7 +170,7 @@ def test_a_load_stays_with_its_dump() -> None:
         grow("s")
         # The load cannot get past a target that is a file.
         pathlib.Path("all").touch()
-        cluster.task("all", "s", task_mode="all")
+        cluster.task("all", "s", task_mode="all", code=1)
         cluster.row("task status", unit="load", stage="Paused")
         has(cluster("source transfer s other", code=1), "is being loaded from a dump on worker loader")
         loader.kill()

@@ -92,9 +92,7 @@ class Attempt(Copy):
 
         rules = json.loads(self.spelled(json.dumps(self.trial.rules)))
         used = {"route-rules": list(rules.get("routes", [])), "filter-rules": list(rules.get("filters", []))}
-        self.write({**used, "loader": {"pool-size": 1}}, **rules)
-        # The command may fail because the task has paused at once.
-        run(*self.cluster.words, "task", "start", f"{self.name}.json", check=False)
+        self.submit({**used, "loader": {"pool-size": 1}}, **rules)
 
     def settle(self, end: str) -> str:
         """Waits until the task is at this position, or has paused. Returns its error."""
@@ -102,7 +100,7 @@ class Attempt(Copy):
         def look() -> list[str] | None:
             status = self.status()
             if MISREAD in (status["error"] or ""):
-                self.cluster(f"task resume {self.name}")
+                self.cluster(f"task resume {self.name} --no-wait")
                 return None
             # Tasks that share a target may deadlock there. The worker must get past that by itself.
             if "ERROR 1213" in (status["error"] or ""):

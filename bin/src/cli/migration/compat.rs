@@ -1,7 +1,7 @@
 //! A skip for a cluster below feature level 10, or for a migration worker that takes no orders: the order goes into the `config` of
 //! the migration task. That takes three changes, and pauses the task's other subtasks meanwhile.
 
-use super::{Change, files};
+use super::{Change, Shared, files, start};
 use crate::{
     cluster::{Client, ClientError},
     failure::Failure,
@@ -20,12 +20,13 @@ pub(super) async fn is_needed(cluster: &Client, progress: &v2::Progress) -> Resu
 
 /// Gives the order for the subtask `stuck`, and returns what was done. `statuses` have all subtasks of its task.
 pub(super) async fn put_into_config(
-    cluster: &Client,
+    shared: &Shared,
     statuses: &[pb::SourceStatus],
     stuck: &pb::Subtask,
     request: v2::SkipRequest,
     file: Option<&Path>,
 ) -> Result<String, Failure> {
+    let cluster = &shared.cluster()?;
     let v2::SkipRequest { task, source, at, to, replace, .. } = request;
     let what = match (to.is_empty(), replace.is_empty()) {
         (false, _) => format!("skips from {at} to {to}"),
@@ -36,7 +37,7 @@ pub(super) async fn put_into_config(
     let order =
         Order { id: quorate_net::rt::random(), at, to: Some(to).filter(|to| !to.is_empty()), replace };
     let config = with_order(&stuck.config, &source, &order)
-        .ok_or_else(|| Failure::refused(format!("the config of task {task} is for a worker of your own")))?;
+        .ok_or_else(|| Failure::refused(format!("the config of task {task} is for a custom worker")))?;
     let subtasks = Vec::from_iter(statuses.iter().flat_map(|status| &status.subtasks));
     let update = pb::PutTask {
         name: task.clone(),
@@ -58,11 +59,15 @@ pub(super) async fn put_into_config(
     let updated = change(cluster, Change::UpdateTask(update)).await;
     change(cluster, control(StageAction::Resume, &task, &running)).await?;
 
+    // Without the order, the subtask runs into its error again. A corrected command is refused until it has.
+    if updated.is_err() {
+        start::settled(shared, &task, &source).await?;
+    }
+
     match updated {
         Ok(()) => Ok(format!("task {task} on {source} {what}")),
-        Err(error) if file.is_none() && stuck.target.is_empty() => {
-            Err(Failure::from(error).with_next("--file gives the password of the task's file"))
-        }
+        Err(error) if file.is_none() && stuck.target.is_empty() => Err(Failure::from(error)
+            .with_next("if the target requires a password, pass the task file with --file")),
         Err(error) => Err(error.into()),
     }
 }

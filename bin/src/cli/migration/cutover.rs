@@ -23,23 +23,23 @@ use std::time::{Duration, Instant};
 const POLL: Duration = Duration::from_millis(250);
 
 pub(super) const CUTOVER_EXAMPLES: &str = "\
-Stop what writes to the sources first. If it ends with 0, the target has all their rows, and no worker can write to it again.
+Stop all writes to the sources first. Exit code 0 means that the tables were verified, and that no worker can write to the target
+again. You can then switch your applications to the target.
 
 Examples:
-  Cut over, and then move the applications to the target:
-    quorate task cutover shop.yaml source.yaml";
+  quorate task cutover shop.yaml source.yaml";
 
 #[derive(Debug, Args)]
 pub(crate) struct CutoverArgs {
     #[command(flatten)]
     files: TaskFiles,
-    /// The writes have ended when the task's tables have not changed for so long
+    /// How long the source tables must stay unchanged before writes count as stopped
     #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = parse_duration)]
     idle: Duration,
-    /// Give up if they have not ended, or are not applied, after so long
+    /// How long to wait for writes to stop and for the target to catch up
     #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = parse_duration)]
     wait: Duration,
-    /// Go on although rows differ, if the task's filters explain each
+    /// Continue even if rows differ, provided that the task's filters explain every difference
     #[arg(long)]
     accept_filtered: bool,
 }
@@ -66,10 +66,10 @@ fn require_same(task: &pb::PutTask, running: &[pb::Subtask]) -> Result<(), Failu
 
     if running.iter().any(differs) {
         return Err(Failure::refused(format!(
-            "task {} has other sources or rules in the cluster than in this file",
+            "the sources or rules in this file differ from those of task {} in the cluster",
             task.name
         ))
-        .with_next("give the file that it runs with, or run `quorate task update`"));
+        .with_next("use the file that the task was started with, or run `quorate task update`"));
     }
     Ok(())
 }
@@ -99,7 +99,7 @@ async fn lag(shared: &Shared, task: &str, subtasks: &mut [CutOver]) -> Result<Op
                 && !has_error
         };
         if !subtasks_of(shared, task).await?.iter().any(runs) {
-            return Err(Failure::refused(format!("{lag}, and the task does not run"))
+            return Err(Failure::refused(format!("{lag}, and the task is not running"))
                 .with_next("see `quorate task status`"));
         }
         return Ok(Some(lag));
@@ -111,7 +111,10 @@ impl CutoverArgs {
     pub(super) async fn run(&self, shared: &Shared) -> Result<(), Failure> {
         match &self.files.with_servers()?[..] {
             [(task, servers)] => self.cut_over(shared, task, servers).await,
-            tasks => Err(Failure::usage(format!("the file has {} tasks: it must have one", tasks.len()))),
+            tasks => Err(Failure::usage(format!(
+                "the file has {} tasks, but a cutover needs exactly one",
+                tasks.len()
+            ))),
         }
     }
 
@@ -134,20 +137,20 @@ impl CutoverArgs {
             not_copied.extend(subtask.not_copied().await.map_err(failure)?);
             if !subtask.is_read_only().await.map_err(failure)? {
                 output::note(&format!(
-                    "warning: source {} is not read-only: what is written there later is not copied",
+                    "warning: source {} is not read-only, and later writes to it will not be copied",
                     subtask.source()
                 ));
             }
         }
         if let Some(source) = written(&mut subtasks).await? {
             return Err(Failure::refused(format!(
-                "source {source} was written to during the comparison, so the task runs on"
+                "source {source} was written to during the comparison, so the task is still running"
             ))
-            .with_next("stop what writes there, and run this again"));
+            .with_next("stop all writes to the source, and run this command again"));
         }
 
         for subtask in &subtasks {
-            subtask.fence().await.map_err(|error| failure(error).with_next("run this again"))?;
+            subtask.fence().await.map_err(|error| failure(error).with_next("run this command again"))?;
         }
         if !subtasks_of(shared, name).await?.is_empty() {
             stop::control(
@@ -159,9 +162,9 @@ impl CutoverArgs {
         }
         if let Some(source) = written(&mut subtasks).await? {
             return Err(Failure::refused(format!(
-                "source {source} was written to while the target was fenced, and the task has ended"
+                "source {source} was written to while the target was being fenced, and the task is now stopped"
             ))
-            .with_next("`quorate task verify` names the rows that the target lacks"));
+            .with_next("run `quorate task verify` to list the rows that are missing from the target"));
         }
 
         if shared.output == Format::Json {
@@ -181,14 +184,14 @@ impl CutoverArgs {
         task: &str,
         subtasks: &mut [CutOver],
     ) -> Result<(), Failure> {
-        output::note("waiting until the writes have ended, and are applied");
+        output::note("waiting for writes to stop and for the target to catch up");
         let begun = Instant::now();
         let mut idle_since = begun;
 
         loop {
             let obstacle = if let Some(source) = written(subtasks).await? {
                 idle_since = Instant::now();
-                Some(format!("source {source} is still written to"))
+                Some(format!("source {source} is still receiving writes"))
             } else if idle_since.elapsed() < self.idle {
                 None
             } else {
@@ -197,7 +200,9 @@ impl CutoverArgs {
             };
 
             if let Some(obstacle) = obstacle.filter(|_| begun.elapsed() > self.wait) {
-                return Err(Failure::refused(obstacle).with_next("nothing has changed, and the task runs on"));
+                return Err(
+                    Failure::refused(obstacle).with_next("nothing was changed, and the task was not stopped")
+                );
             }
             tokio::time::sleep(POLL).await;
         }
@@ -213,9 +218,9 @@ impl CutoverArgs {
 
         databases::show(shared, reports)?;
         Err(failure.with_next(if is_explained {
-            "if that is meant, add --accept-filtered"
+            "if these differences are intended, add --accept-filtered"
         } else {
-            "nothing has changed, and the task runs on"
+            "nothing was changed, and the task was not stopped"
         }))
     }
 }

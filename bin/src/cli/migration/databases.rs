@@ -19,9 +19,9 @@ pub(super) type Servers = Vec<(Server, Arc<Target>)>;
 
 #[derive(Debug, Args)]
 pub(crate) struct TaskFiles {
-    /// The file of the task
+    /// The task file, in YAML, TOML or JSON
     file: PathBuf,
-    /// The files of its sources, with their passwords
+    /// The files of the task's sources, which supply their addresses and passwords
     #[arg(value_name = "SOURCE_FILE")]
     sources: Vec<PathBuf>,
 }
@@ -74,7 +74,7 @@ pub(super) async fn check_sources(
 pub(super) async fn remove_meta(shared: &Shared, task: &pb::PutTask) -> Result<(), Failure> {
     let targets = targets(task)?;
     if targets.is_empty() {
-        return Err(Failure::usage("--remove-meta is for a task whose target is a database"));
+        return Err(Failure::usage("--remove-meta applies only to tasks with a database target"));
     }
 
     for (source, _) in &targets {
@@ -100,7 +100,9 @@ impl TaskFiles {
                 let server = upstream.and_then(|it| Server::of(&it, &source.password));
                 servers.insert(
                     name,
-                    server.ok_or_else(|| Failure::usage(format!("{} is of no server", path.display())))?,
+                    server.ok_or_else(|| {
+                        Failure::usage(format!("{} does not define a database source", path.display()))
+                    })?,
                 );
             }
         }
@@ -149,13 +151,16 @@ impl TaskFiles {
 
         for task in files::tasks(&self.file)? {
             let with_server = |(source, target): (&str, _)| {
-                let missing =
-                    || Failure::usage(format!("the file of source {source} is needed too, for its password"));
+                let missing = || {
+                    Failure::usage(format!(
+                        "pass the file of source {source} too, because it supplies the password"
+                    ))
+                };
                 Ok::<_, Failure>((servers.get(source).ok_or_else(missing)?.clone(), target))
             };
             let subtasks = targets(&task)?.into_iter().map(with_server).collect::<Result<Vec<_>, _>>()?;
             if subtasks.is_empty() {
-                return Err(Failure::usage(format!("the target of task {} is no database", task.name)));
+                return Err(Failure::usage(format!("the target of task {} is not a database", task.name)));
             }
             tasks.push((task, subtasks));
         }
@@ -178,7 +183,7 @@ pub(super) async fn compare(subtasks: &Servers) -> Result<Vec<TableReport>, Fail
         .await
         .map_err(|error| Failure { kind: Kind::Undecided, ..failure(error) })?;
     if reports.is_empty() {
-        return Err(Failure::refused("the task takes no table that its users can see"));
+        return Err(Failure::refused("the task selects no table that its database users can see"));
     }
     Ok(reports)
 }

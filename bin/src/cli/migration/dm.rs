@@ -59,9 +59,9 @@ struct Syncer {
 pub(super) fn task(keys: &Keys<'_>) -> pb::PutTask {
     keys.refuse(
         &["is_sharding", "shard_mode", "strict_optimistic_shard_mode"],
-        "the DDL of shards is not coordinated; leave this out, and a statement for a merged table pauses the task",
+        "the DDL of shards is not coordinated; remove this key, and DDL on a merged table will pause the task",
     );
-    keys.refuse(&["column_mappings"], "columns are not mapped");
+    keys.refuse(&["column_mappings"], "column mapping is not supported");
     keys.without_effect(&[
         "enable_heartbeat",
         "heartbeat_update_interval",
@@ -138,7 +138,7 @@ fn online_changes(keys: &Keys<'_>) -> Options {
 
 fn required<'a, 'b>(field: &'b Field<'a>) -> &'b Field<'a> {
     if !field.is_text() && !field.is_set() {
-        field.fail("it is needed");
+        field.fail("this key is required");
     }
     field
 }
@@ -159,7 +159,7 @@ fn database(keys: &Keys<'_>) -> (Database, String) {
 
     let variable = |name: &str, field: &Field<'_>| {
         if !is_word(name) {
-            field.fail("it is no name of a variable");
+            field.fail("this is not a valid variable name");
         }
         if is_own_variable(name) {
             field.without_effect();
@@ -190,8 +190,11 @@ pub(super) fn security(field: &Field<'_>) -> Option<Tls> {
             "ssl_cert_base64",
             "ssl_key_base64",
         ];
-        keys.refuse(&contents, "name a file on the workers instead, by ssl-ca, ssl-cert or ssl-key");
-        keys.refuse(&["cert_allowed_cn"], "it is not supported: the certificate must be for the host");
+        keys.refuse(&contents, "inline certificates are not supported; set ssl-ca, ssl-cert or ssl-key to the path of a file on the workers");
+        keys.refuse(
+            &["cert_allowed_cn"],
+            "this key is not supported; the server's certificate must match the host name",
+        );
 
         let tls = Tls {
             ca: keys.get("ssl_ca").text(),
@@ -248,7 +251,10 @@ fn patterns(keys: &Keys<'_>) -> TableName {
 }
 
 fn route(keys: &Keys<'_>) -> Route {
-    keys.refuse(&["extract_table", "extract_schema", "extract_source"], "columns are not filled from names");
+    keys.refuse(
+        &["extract_table", "extract_schema", "extract_source"],
+        "extracting names into columns is not supported",
+    );
 
     let to = TableName::new(required(&keys.get("target_schema")).text(), keys.get("target_table").text());
     Route { from: patterns(keys), to }
@@ -269,7 +275,7 @@ fn filter(keys: &Keys<'_>) -> Filter {
 
 fn dumper(keys: &Keys<'_>) -> Option<u32> {
     keys.without_effect(&["threads", "chunk_filesize", "skip_tz_utc", "mydumper_path", "rows"]);
-    keys.refuse(&["where"], "rows are not filtered by their values");
+    keys.refuse(&["where"], "filtering rows by value is not supported");
 
     let arguments = keys.get("extra_args");
     let text = arguments.text();
@@ -277,7 +283,7 @@ fn dumper(keys: &Keys<'_>) -> Option<u32> {
         text.split_whitespace().filter(|word| word.starts_with('-')).flat_map(|it| it.split('=').next());
     match options.find(|option| !HARMLESS_ARGUMENTS.contains(option)) {
         Some(option) => {
-            arguments.fail(&format!("{option} is not supported; block-allow-list chooses the tables"));
+            arguments.fail(&format!("{option} is not supported; use block-allow-list to select tables"));
         }
         None => arguments.without_effect(),
     }
@@ -335,8 +341,8 @@ fn named<T: Clone>(field: &Field<'_>, section: &str, entries: &BTreeMap<String, 
 }
 
 fn instance(keys: &Keys<'_>, sections: &Sections, mode: TaskMode) -> (pb::TaskSource, Instance, OnDuplicate) {
-    keys.refuse(&["expression_filters"], "rows are not filtered by their values");
-    keys.refuse(&["column_mapping_rules"], "columns are not mapped");
+    keys.refuse(&["expression_filters"], "filtering rows by value is not supported");
+    keys.refuse(&["column_mapping_rules"], "column mapping is not supported");
     keys.without_effect(&["mydumper_thread", "syncer_thread", "validator_config_name"]);
 
     let [old_list, list] = ["black_white_list", "block_allow_list"]
@@ -386,7 +392,7 @@ fn beginning(keys: &Keys<'_>) -> (String, Option<GtidSet>) {
         return (format!("{log}:{}", offset.parsed(|text| parse_number(text, 0, u32::MAX.into()))), gtids);
     }
     if offset.is_set() && gtids.is_none() {
-        offset.fail("it needs a binlog-name");
+        offset.fail("this key requires binlog-name");
     }
     (gtids.clone().map(String::from).unwrap_or_default(), gtids)
 }

@@ -116,7 +116,7 @@ fn source(keys: &Keys<'_>) -> pb::PutSource {
     if !is_file {
         keys.refuse(
             &["filters", "case_sensitive"],
-            "it is not supported in a source: move it into each task",
+            "this key is not supported in a source file; move it to each task file",
         );
         keys.without_effect(&[
             "server_id",
@@ -151,7 +151,9 @@ fn source(keys: &Keys<'_>) -> pb::PutSource {
         (upstream, from.get("password").text())
     });
     if read.is_none() {
-        from.fail("it is needed: a `path` for the kind file, or `host` and `user` for the kind mysql");
+        from.fail(
+            "this key is required: set `path` for a file source, or `host` and `user` for a database source",
+        );
     }
 
     let (upstream, password) = read.unzip();

@@ -7,6 +7,7 @@ mod dm;
 pub(crate) mod files;
 mod skip;
 mod source;
+mod start;
 mod stop;
 mod task;
 mod worker;
@@ -20,7 +21,7 @@ use super::{
     pages::{self, PAGE},
 };
 use crate::{
-    cluster::{self, Client},
+    cluster::{self, Client, ClientError},
     failure::Failure,
     output::{self, Format},
 };
@@ -37,9 +38,13 @@ const POLL: Duration = Duration::from_millis(50);
 
 /// Makes a change, and prints what was done.
 async fn change(shared: &Shared, change: Change) -> Result<(), Failure> {
-    let request = pb::ChangeSourcesRequest { request_id: None, change: Some(change) };
-    let reply = shared.cluster()?.call(request).await?;
+    let reply = submit(shared, change).await?;
     say(shared, Some(reply.changed), &reply.notes)
+}
+
+/// Makes a change without printing the response, whose notes are true only when the workers have carried the change out.
+async fn submit(shared: &Shared, change: Change) -> Result<pb::ChangeSourcesReply, Failure> {
+    Ok(shared.cluster()?.call(pb::ChangeSourcesRequest { request_id: None, change: Some(change) }).await?)
 }
 
 fn say(shared: &Shared, changed: Option<bool>, notes: &[String]) -> Result<(), Failure> {
@@ -76,11 +81,16 @@ struct Subtasks {
 impl Subtasks {
     /// Those of one migration task; of all if its name is empty.
     async fn of_task(cluster: &Client, task: &str) -> Result<Self, Failure> {
+        Self::list(cluster, "", task).await
+    }
+
+    /// Lists the sources, narrowed as in [`page_request`].
+    async fn list(cluster: &Client, name: &str, task: &str) -> Result<Self, Failure> {
         let mut all = Self::default();
 
         loop {
             let (page, tail) =
-                cluster::call_with_tail(cluster, page_request("", task, all.statuses.last())).await?;
+                cluster::call_with_tail(cluster, page_request(name, task, all.statuses.last())).await?;
             for subtask in page.sources.iter().flat_map(|status| &status.subtasks) {
                 if let Some(progress) = progress::of_subtask(subtask, &tail) {
                     all.progress.insert((subtask.source.clone(), subtask.task.clone()), progress);
@@ -104,24 +114,32 @@ impl Subtasks {
 /// Waits until the migration workers have carried out a change: until `behind` finds no source to complain about.
 async fn obeyed(
     shared: &Shared,
-    (name, task): (&str, &str),
+    name: &str,
+    status_command: &str,
     behind: impl Fn(&pb::SourceStatus) -> Option<String>,
 ) -> Result<(), Failure> {
     let cluster = shared.cluster()?;
     let deadline = Instant::now() + shared.timeout;
 
-    while let Some(what) = sources(&cluster, name, task).await?.iter().find_map(&behind) {
+    while let Some(what) = sources(&cluster, name, "").await?.iter().find_map(&behind) {
         if Instant::now() > deadline {
-            return Err(not_obeyed(&what));
+            return Err(not_obeyed(&what, status_command));
         }
         tokio::time::sleep(POLL).await;
     }
     Ok(())
 }
 
-fn not_obeyed(what: &str) -> Failure {
-    Failure::refused(output::harmless(what))
-        .with_next("the change is made; `quorate task status` shows when it is obeyed")
+fn not_obeyed(what: &str, status_command: &str) -> Failure {
+    Failure::refused(output::harmless(what)).with_next(format!(
+        "the request was accepted; `quorate {status_command}` shows when it has taken effect"
+    ))
+}
+
+/// Whether the user may read sources. A user with only write permission can make a change, but cannot wait for it.
+async fn may_read(shared: &Shared) -> Result<bool, Failure> {
+    let reply = shared.cluster()?.call(pb::ListSourcesRequest { limit: 1, ..Default::default() }).await;
+    Ok(!matches!(reply, Err(ClientError::Refused { code: pb::RefusalCode::Denied, .. })))
 }
 
 fn or_dash(text: &str) -> String {

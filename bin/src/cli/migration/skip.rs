@@ -1,6 +1,6 @@
 //! `quorate task skip` and `replace`: give the migration worker of a subtask an order for what has paused that.
 
-use super::{Shared, Subtasks, compat, files, say};
+use super::{Shared, Subtasks, compat, files, say, start};
 use crate::{cluster, failure::Failure};
 use clap::{Args, builder::NonEmptyStringValueParser};
 use pb::source_config::Upstream;
@@ -10,31 +10,28 @@ use quorate_proto::{v1 as pb, v2};
 use std::path::PathBuf;
 
 pub(super) const SKIP_EXAMPLES: &str = "\
-What is skipped is missing in the target. A directory has a line of the type \"skipped\" in its place.
+The skipped changes never reach the target. If a binlog is copied to a directory, a line of type \"skipped\" marks the gap.
 
 Examples:
-  Leave out the transaction at which a task has paused:
-    quorate task skip copy
-  Go on at the start of a file that was rotated, or at a place in the log of another server:
-    quorate task skip copy --to 0
-    quorate task skip copy -s orders --to binlog.000007:4";
+  quorate task skip shop
+  quorate task skip shop --source orders --to binlog.000007:4
+  quorate task skip logs --to 0    # continue at the start of a rotated file";
 
 pub(super) const REPLACE_EXAMPLES: &str = "\
-The target runs the statements as they are written, so they name its tables with their schemas.
+The target database runs the statements exactly as written, so qualify each table name with its schema.
 
 Examples:
-  Add a column in another way than the source has:
-    quorate task replace shop --file shop.yaml 'ALTER TABLE shop.orders ADD note TEXT'";
+  quorate task replace shop --file shop.yaml 'ALTER TABLE shop.orders ADD note TEXT'";
 
 /// The subtask that an order is for.
 #[derive(Debug, Args)]
 struct Paused {
-    /// The task
+    /// The name of the migration task
     task: String,
-    /// Its source, if several have paused
+    /// The source of the paused subtask; required if errors have paused several subtasks
     #[arg(short, long)]
     source: Option<String>,
-    /// The file of the task, if its target has a password; `skip` needs it only below feature level 10, or with a worker before 0.4.0
+    /// The task file, which supplies the target's password; `skip` needs it only below feature level 10, or with a worker older than 0.4.0
     #[arg(short, long)]
     file: Option<PathBuf>,
 }
@@ -43,7 +40,7 @@ struct Paused {
 pub(crate) struct SkipArgs {
     #[command(flatten)]
     subtask: Paused,
-    /// Go on at this position, and not after the next transaction
+    /// Continue at this byte offset or binlog position, instead of after the failed transaction
     #[arg(long, value_name = "POSITION", value_parser = NonEmptyStringValueParser::new())]
     to: Option<String>,
 }
@@ -52,18 +49,26 @@ pub(crate) struct SkipArgs {
 pub(crate) struct ReplaceArgs {
     #[command(flatten)]
     subtask: Paused,
-    /// One statement each; those that define tables come first
+    /// The SQL statements, one per argument; DDL statements must come before row changes
     #[arg(required = true, value_name = "STATEMENT", value_parser = NonEmptyStringValueParser::new())]
     statements: Vec<String>,
 }
 
 impl SkipArgs {
+    pub(super) fn task(&self) -> &str {
+        &self.subtask.task
+    }
+
     pub(super) async fn run(self, shared: &Shared) -> Result<(), Failure> {
         self.subtask.order(shared, self.to, Vec::new()).await
     }
 }
 
 impl ReplaceArgs {
+    pub(super) fn task(&self) -> &str {
+        &self.subtask.task
+    }
+
     pub(super) async fn run(self, shared: &Shared) -> Result<(), Failure> {
         check_replacement(&self.statements).map_err(Failure::usage)?;
         self.subtask.order(shared, None, self.statements).await
@@ -82,17 +87,19 @@ fn check_replacement(statements: &[String]) -> Result<(), String> {
         match statement.effect {
             _ if !statement.is_single() => {
                 return Err(format!(
-                    "{text:?} has several statements, or an open quote: give each by itself"
+                    "{text:?} contains several statements or an unclosed quote: pass each statement as a separate argument"
                 ));
             }
             _ if changes_rows => has_rows = true,
             Effect::Unknown | Effect::NoTable(_) => {
                 return Err(format!(
-                    "{text:?} must change rows, or define a table that it names with its schema"
+                    "{text:?} must change rows, or be a DDL statement that qualifies the table name with its schema"
                 ));
             }
             _ if has_rows => {
-                return Err(format!("{text:?} defines a table, and must come before changes of rows"));
+                return Err(format!(
+                    "{text:?} is a DDL statement, so it must come before the statements that change rows"
+                ));
             }
             _ => {}
         }
@@ -112,7 +119,7 @@ impl Stuck<'_> {
     fn check(&self, order: &v2::SkipRequest) -> Result<(), Failure> {
         let pb::Subtask { task, source, target, .. } = self.subtask;
         if !order.replace.is_empty() && !target.is_empty() {
-            return Err(Failure::usage(format!("the target of task {task} is no database")));
+            return Err(Failure::usage(format!("the target of task {task} is not a database")));
         }
 
         // Any error can be left behind at a position that the operator names.
@@ -122,12 +129,13 @@ impl Stuck<'_> {
 
         if matches!(self.status.source.as_ref().and_then(pb::Source::upstream), Some(Upstream::File(_))) {
             return Err(Failure::usage(format!("source {source} is a file, which has no transactions"))
-                .with_next("say with --to at which byte the task goes on"));
+                .with_next("use --to to specify the byte offset at which the task continues"));
         }
         // After any other error the order would stay unused, and later skip whatever comes to that position.
         if !self.progress.can_be_skipped {
-            return Err(Failure::refused(format!("task {task} has not paused at a transaction"))
-                .with_next("`quorate task status` shows its error; --to names where it goes on"));
+            return Err(Failure::refused(format!("task {task} has not paused at a transaction")).with_next(
+                "run `quorate task status` to see the error, or use --to to continue at another position",
+            ));
         }
         Ok(())
     }
@@ -150,13 +158,14 @@ impl Paused {
 
         if compat::is_needed(&cluster, stuck.progress).await? {
             let note = compat::put_into_config(
-                &cluster,
+                shared,
                 &listed.statuses,
                 stuck.subtask,
-                order,
+                order.clone(),
                 self.file.as_deref(),
             )
             .await?;
+            start::skipped(shared, &order).await?;
             return say(shared, Some(true), &[note]);
         }
 
@@ -165,10 +174,13 @@ impl Paused {
             order.password = files::password(&self.task, self.file.as_deref())?;
         }
 
-        match cluster::call_added::<pb::ChangeSourcesRequest>(&cluster, order.into()).await {
-            Ok((reply, _)) => say(shared, Some(reply.changed), &reply.notes),
+        match cluster::call_added::<pb::ChangeSourcesRequest>(&cluster, order.clone().into()).await {
+            Ok((reply, _)) => {
+                start::skipped(shared, &order).await?;
+                say(shared, Some(reply.changed), &reply.notes)
+            }
             Err(error) if lacks_file => Err(Failure::from(error)
-                .with_next("if the target has a password, --file gives that of the task's file")),
+                .with_next("if the target requires a password, pass the task file with --file")),
             Err(error) => Err(error.into()),
         }
     }
@@ -192,8 +204,8 @@ impl Paused {
         }
 
         if found.len() > 1 {
-            return Err(Failure::usage(format!("several sources of task {} have paused", self.task))
-                .with_next("name one with --source"));
+            return Err(Failure::usage(format!("errors have paused several subtasks of task {}", self.task))
+                .with_next("select a subtask with --source"));
         }
         found.pop().ok_or_else(|| {
             Failure::refused(format!("no error has paused task {} at a position", self.task))

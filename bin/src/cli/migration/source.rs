@@ -1,94 +1,101 @@
 //! `quorate source` and `quorate relay`.
 
-use super::{Change, Shared, change, files, obeyed, or_dash, say, sources};
+use super::{Change, Shared, change, files, may_read, obeyed, or_dash, say, sources, start, stop, submit};
 use crate::{
     failure::Failure,
     output::{self, Format, Table},
 };
 use clap::{Args, Subcommand};
-use pb::{StageAction, source_config::Upstream};
+use pb::{Stage, StageAction, source_config::Upstream};
 use quorate_proto::v1 as pb;
 use quorate_worker::operator::Server;
 use serde_json::{Value, json};
 use std::path::PathBuf;
 
 const EXAMPLES: &str = "\
-A source is a file or a MySQL server. It is bound to one worker, which runs its tasks.
+A source is an append-only file or a MySQL-compatible server. Each source is bound to one worker, which runs its subtasks.
 
 Examples:
-  Try a server as a worker would, and add it:
-    quorate source create orders.yaml --connect
-  See where each source is, and move one:
-    quorate source list
-    quorate source transfer orders worker-2";
+  quorate source create orders.yaml --connect
+  quorate source list
+  quorate source transfer orders worker-2";
+
+const FILE_EXAMPLES: &str = "\
+Without --connect, the command does not contact the database servers, so it cannot detect a wrong address or password.
+
+Examples:
+  quorate source check orders.yaml --connect
+  quorate source create orders.yaml --connect --worker worker-1
+  quorate source update orders.yaml --connect";
 
 const RELAY_EXAMPLES: &str = "\
-A relay keeps a copy of the newest part of a source on a worker's disk, from which its tasks read.
+A relay caches a source's most recent data on a worker's disk, and subtasks read from that cache. A relay on a standby worker
+keeps the data available after a failover.
 
 Examples:
-  Relay a source wherever it is bound:
-    quorate relay start -s orders
-  Or on two workers, so that the second has it when it takes over:
-    quorate relay start -s orders worker-1 worker-2";
+  quorate relay start -s orders
+  quorate relay start -s payments worker-1 worker-2
+  quorate relay status
+  quorate relay stop -s orders";
 
-/// What can be done with sources.
+/// Manage the sources of migrations.
 #[derive(Debug, Subcommand)]
 #[command(after_help = EXAMPLES)]
 pub(crate) enum SourceCommand {
-    /// Add the sources of these files: all of them, or none
-    #[command(after_help = EXAMPLES)]
+    /// Create sources from files; if any source is rejected, none is created
+    #[command(after_help = FILE_EXAMPLES)]
     Create {
         #[command(flatten)]
         files: SourceFiles,
-        /// Bind it to this worker, which must be free
+        /// Bind the source to this worker, which must be free
         #[arg(short, long)]
         worker: Option<String>,
     },
-    /// Change sources whose tasks and relays are paused
-    #[command(after_help = EXAMPLES)]
+    /// Update sources from files; pause their tasks and relays first
+    #[command(after_help = FILE_EXAMPLES)]
     Update(SourceFiles),
-    /// Say what is wrong in these files, and change nothing
-    #[command(after_help = EXAMPLES)]
+    /// Validate source files without changing anything
+    #[command(after_help = FILE_EXAMPLES)]
     Check(SourceFiles),
-    /// List sources with their workers
+    /// List sources and the workers that they are bound to
     #[command(after_help = EXAMPLES, visible_alias = "show")]
     List {
-        /// Only this one
+        /// Show only this source
         name: Option<String>,
     },
-    /// Delete a source that has no tasks and no relays on named workers
+    /// Delete a source; stop its tasks and any relays on named workers first
     #[command(after_help = EXAMPLES, visible_alias = "stop")]
     Delete {
-        /// Its name
+        /// The name of the source
         name: String,
-        /// Stop those with it
+        /// Also delete the source's subtasks and relays, without waiting until the worker has stopped writing
         #[arg(long)]
         force: bool,
     },
-    /// Pause the tasks of a source, and refuse to start any
+    /// Pause all subtasks of a source, and prevent tasks from being started or resumed on it
     #[command(after_help = EXAMPLES)]
     Disable {
-        /// Its name
+        /// The name of the source
         name: String,
     },
-    /// Let its tasks be started and resumed again
+    /// Allow tasks to be started and resumed on a disabled source; paused subtasks stay paused
     #[command(after_help = EXAMPLES)]
     Enable {
-        /// Its name
+        /// The name of the source
         name: String,
     },
-    /// Move a source to a free worker, as soon as its present one has stopped
+    /// Move a source to a free worker, and wait until the move is complete
     #[command(after_help = EXAMPLES)]
     Transfer {
-        /// Its name
+        /// The name of the source
         name: String,
-        /// The worker
+        /// The worker to move the source to
         worker: String,
     },
-    /// Move sources back to the workers that were chosen for them, or to those with their relay logs
+    /// Start moving sources back to their preferred workers: the worker that you chose, or else a worker that runs the source's relay
     #[command(after_help = EXAMPLES)]
     Rebalance {
-        /// Move at most so many
+        /// The maximum number of sources to move
         #[arg(long, default_value_t = 16)]
         limit: u32,
     },
@@ -96,10 +103,10 @@ pub(crate) enum SourceCommand {
 
 #[derive(Debug, Args)]
 pub(crate) struct SourceFiles {
-    /// YAML, TOML or JSON; - for stdin
+    /// The source files, in YAML, TOML or JSON; use - for stdin
     #[arg(required = true, value_name = "FILE")]
     paths: Vec<PathBuf>,
-    /// Also connect to each server from here, and check its settings and the user's rights
+    /// Also connect to each database server from this machine, and check its settings and the user's privileges
     #[arg(long)]
     connect: bool,
 }
@@ -121,11 +128,28 @@ impl SourceFiles {
             if self.connect
                 && config.upstream.as_ref().and_then(|it| it.server()).is_some_and(|it| it.enable_gtid)
             {
-                output::stderr::note(&said("with enable-gtid, it is copied only into a database".to_owned()));
+                output::stderr::note(&said(
+                    "with enable-gtid, only tasks with a database target can use this source".to_owned(),
+                ));
             }
             notes.push(found.map(said).map_err(|why| Failure::refused(said(why)))?);
         }
         Ok((sources, notes))
+    }
+
+    /// Makes a change to these sources, and says if their servers were not checked.
+    async fn store(&self, shared: &Shared, sources: &[pb::PutSource], asked: Change) -> Result<(), Failure> {
+        change(shared, asked).await?;
+
+        let has_server = sources
+            .iter()
+            .any(|it| it.config.iter().flat_map(|it| &it.upstream).any(|it| it.server().is_some()));
+        if has_server && !self.connect && shared.output != Format::Json {
+            output::note(
+                "note: the database connection was not tested; to test it, run `quorate source check FILE --connect`",
+            );
+        }
+        Ok(())
     }
 }
 
@@ -135,18 +159,29 @@ impl SourceCommand {
             Self::Create { files, worker } => {
                 let (mut sources, _) = files.read().await?;
                 sources.iter_mut().for_each(|source| source.worker = worker.clone().unwrap_or_default());
-                Change::Create(pb::PutSources { sources })
+                return files
+                    .store(shared, &sources.clone(), Change::Create(pb::PutSources { sources }))
+                    .await;
             }
             Self::Update(files) => {
                 for source in files.read().await?.0 {
-                    change(shared, Change::Update(source)).await?;
+                    files
+                        .store(shared, std::slice::from_ref(&source), Change::Update(source.clone()))
+                        .await?;
                 }
                 return Ok(());
             }
             Self::Check(files) => return say(shared, None, &files.read().await?.1),
             Self::List { name } => return list(shared, &name.unwrap_or_default()).await,
             Self::Delete { name, force } => Change::Delete(pb::DeleteSource { name, force }),
-            Self::Disable { name } => Change::Enable(pb::EnableSource { name, enabled: false }),
+            Self::Disable { name } => {
+                let chosen = pb::ControlTask { sources: vec![name.clone()], ..Default::default() };
+                let reply = submit(shared, Change::Enable(pb::EnableSource { name, enabled: false })).await?;
+                if may_read(shared).await? {
+                    stop::paused(shared, &chosen).await?;
+                }
+                return say(shared, Some(reply.changed), &reply.notes);
+            }
             Self::Enable { name } => Change::Enable(pb::EnableSource { name, enabled: true }),
             Self::Rebalance { limit } => Change::Rebalance(pb::Rebalance { limit }),
             Self::Transfer { name, worker } => {
@@ -159,9 +194,14 @@ impl SourceCommand {
                 let behind = |it: &pb::SourceStatus| {
                     let has_arrived =
                         it.bound.as_ref().is_some_and(|bound| bound.worker == worker && !bound.releasing);
-                    (!has_arrived).then(|| format!("source {name} is not at {worker}, but {}", place(it)))
+                    (!has_arrived).then(|| {
+                        format!(
+                            "source {name} has not moved to {worker} yet (current binding: {})",
+                            place(it)
+                        )
+                    })
                 };
-                return obeyed(shared, (&name, ""), behind).await;
+                return obeyed(shared, &name, "source list", behind).await;
             }
         };
         change(shared, asked).await
@@ -206,26 +246,26 @@ async fn list(shared: &Shared, name: &str) -> Result<(), Failure> {
     if shared.output == Format::Json { output::json(&json!({ "sources": all })) } else { table.print() }
 }
 
-/// What can be done with relays.
+/// Manage relays.
 #[derive(Debug, Subcommand)]
 #[command(after_help = RELAY_EXAMPLES)]
 pub(crate) enum RelayCommand {
-    /// Start the relay of a source on these workers, or wherever it is bound
+    /// Start a relay on the given workers, or on the worker that the source is bound to, and wait until it is running
     #[command(after_help = RELAY_EXAMPLES)]
     Start(Relays),
-    /// Pause all relays of a source
+    /// Pause all relays of a source, and wait until they have stopped reading
     #[command(after_help = RELAY_EXAMPLES)]
     Pause(Relays),
-    /// Let them go on, also after an error
+    /// Resume all relays of a source after a pause or an error, and wait until they are running
     #[command(after_help = RELAY_EXAMPLES)]
     Resume(Relays),
-    /// Stop it on these workers, or everywhere, and delete its log
+    /// Stop a source's relays on the given workers, or on all workers, and delete their cached data
     #[command(after_help = RELAY_EXAMPLES)]
     Stop(Relays),
-    /// Show what each relay is expected to do, and does
+    /// Show the expected stage, actual stage, position and error of each relay
     #[command(after_help = RELAY_EXAMPLES, visible_alias = "list")]
     Status {
-        /// Only those of this source
+        /// Show only the relays of this source
         #[arg(short, long)]
         source: Option<String>,
     },
@@ -233,10 +273,10 @@ pub(crate) enum RelayCommand {
 
 #[derive(Debug, Args)]
 pub(crate) struct Relays {
-    /// The source; without it, the one that the workers relay
+    /// The name of the source [default: the source that the given workers already relay]
     #[arg(short, long, required_unless_present = "workers")]
     source: Option<String>,
-    /// Workers
+    /// The names of the workers
     #[arg(value_name = "WORKER")]
     workers: Vec<String>,
 }
@@ -251,15 +291,37 @@ impl RelayCommand {
             Self::Status { source } => return relays(shared, &source.unwrap_or_default()).await,
         };
 
-        change(
-            shared,
-            Change::Relay(pb::ControlRelay {
-                action: action.into(),
-                source: source.unwrap_or_default(),
-                workers,
-            }),
-        )
-        .await
+        let request = pb::ControlRelay { action: action.into(), source: source.unwrap_or_default(), workers };
+        let reply = submit(shared, Change::Relay(request.clone())).await?;
+        if action != StageAction::Stop && may_read(shared).await? {
+            wait_for_relays(shared, &request).await?;
+        }
+        say(shared, Some(reply.changed), &reply.notes)
+    }
+}
+
+/// Waits until the workers have started, paused or resumed the relays of a request.
+async fn wait_for_relays(shared: &Shared, request: &pb::ControlRelay) -> Result<(), Failure> {
+    let is_named = |status: &pb::SourceStatus| {
+        !request.source.is_empty() || status.relays.iter().any(|it| request.workers.contains(&it.name))
+    };
+    let status = sources(&shared.cluster()?, &request.source, "").await?.into_iter().find(is_named);
+    let Some(source) = status.and_then(|it| it.source) else { return Ok(()) };
+    let name = source.name();
+
+    match request.action() {
+        StageAction::Start => start::relays(shared, name, &request.workers).await,
+        StageAction::Resume => start::relays(shared, name, &[]).await,
+        _ => {
+            let behind = |status: &pb::SourceStatus| {
+                let is_running = |it: &&pb::Worker| {
+                    it.relay_observed.as_ref().is_some_and(|it| it.stage() == Stage::Running)
+                };
+                let worker = status.relays.iter().find(is_running)?;
+                Some(format!("the relay of {name} on {} has not paused yet", worker.name))
+            };
+            obeyed(shared, name, "relay status", behind).await
+        }
     }
 }
 

@@ -1,7 +1,7 @@
 //! Stops subtasks so that nothing more is written. The cluster forgets a subtask at once, so it is paused first: only while it
 //! exists can its worker say that it has ended.
 
-use super::{Change, POLL, Shared, Subtasks};
+use super::{Change, POLL, Shared, Subtasks, not_obeyed, submit};
 use crate::failure::Failure;
 use pb::{Stage, StageAction};
 use quorate_net::worker::TargetKind;
@@ -14,8 +14,7 @@ pub(super) async fn control(
     chosen: &pb::ControlTask,
     action: StageAction,
 ) -> Result<pb::ChangeSourcesReply, Failure> {
-    let change = Some(Change::ControlTask(pb::ControlTask { action: action.into(), ..chosen.clone() }));
-    Ok(shared.cluster()?.call(pb::ChangeSourcesRequest { request_id: None, change }).await?)
+    submit(shared, Change::ControlTask(pb::ControlTask { action: action.into(), ..chosen.clone() })).await
 }
 
 /// The subtasks of a source that a request names.
@@ -33,7 +32,7 @@ pub(super) fn chosen_of<'a>(
 
 /// What is known of a subtask that was told to pause.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Rest {
+enum Rest {
     /// Its worker has not said that it has ended.
     Running,
     /// No worker runs it, but one that was lost may have left a write under way.
@@ -62,10 +61,7 @@ impl Rest {
 }
 
 /// Waits until the chosen subtasks have paused, or the time is over. Returns each with what is known of it.
-pub(super) async fn wait(
-    shared: &Shared,
-    chosen: &pb::ControlTask,
-) -> Result<Vec<(pb::Subtask, Rest)>, Failure> {
+async fn wait(shared: &Shared, chosen: &pb::ControlTask) -> Result<Vec<(pb::Subtask, Rest)>, Failure> {
     let cluster = shared.cluster()?;
     let deadline = Instant::now() + shared.timeout;
 
@@ -81,6 +77,16 @@ pub(super) async fn wait(
             return Ok(all);
         }
         tokio::time::sleep(POLL).await;
+    }
+}
+
+/// Waits until the chosen subtasks have paused, and fails if one has not.
+pub(super) async fn paused(shared: &Shared, chosen: &pb::ControlTask) -> Result<(), Failure> {
+    match wait(shared, chosen).await?.iter().find(|(_, rest)| *rest == Rest::Running) {
+        None => Ok(()),
+        Some((it, _)) => {
+            Err(not_obeyed(&format!("task {} on {} has not paused yet", it.task, it.source), "task status"))
+        }
     }
 }
 

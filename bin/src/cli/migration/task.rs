@@ -4,98 +4,141 @@ use super::{
     Change, Shared, Subtasks, change,
     cutover::{CUTOVER_EXAMPLES, CutoverArgs},
     databases::{self, TaskFiles},
-    files, not_obeyed, obeyed, or_dash, say,
+    files, or_dash, page_request, say,
     skip::{REPLACE_EXAMPLES, ReplaceArgs, SKIP_EXAMPLES, SkipArgs},
-    stop::{self, Rest, chosen_of},
+    start,
+    stop::{self, chosen_of},
+    submit,
 };
 use crate::{
-    failure::Failure,
+    cluster::ClientError,
+    failure::{Failure, Kind},
     output::{self, Format, Table},
 };
 use clap::{Args, Subcommand};
 use pb::{Stage, StageAction};
-use quorate_migration::{
-    progress::{Load, Progress},
-    task::Task,
-};
+use quorate_migration::progress::{Load, Progress};
 use quorate_proto::{v1 as pb, v2};
 use serde_json::json;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 const EXAMPLES: &str = "\
-A task copies sources to a target. It has a subtask for each source, which runs on that source's worker.
+A migration task copies one or more sources to a target. It has one subtask per source, which runs on that source's worker.
+For the tasks of a job, see `quorate job show`.
 
 Examples:
-  Start one, and see how far it is:
-    quorate task start copy.yaml
-    quorate task status copy
-  Check one into a database before it is started, and compare the tables afterwards:
-    quorate task check shop.yaml source.yaml
-    quorate task verify shop.yaml source.yaml
-  Pause all that one worker does, and let it go on:
-    quorate task pause -w worker-1
-    quorate task resume -w worker-1";
+  quorate task check shop.yaml source.yaml
+  quorate task start shop.yaml
+  quorate task status shop
+  quorate task verify shop.yaml source.yaml";
 
-/// What can be done with tasks.
+const START_EXAMPLES: &str = "\
+The command waits for up to --timeout, but not for the whole load. If a worker reports an error or does not connect in time,
+the command exits with 1 and the task still exists. If a source has no worker yet, the command prints a warning and succeeds.
+
+Examples:
+  quorate task start shop.yaml
+  quorate task start shop.yaml --source orders --timeout 1m";
+
+const UPDATE_EXAMPLES: &str = "\
+The task stays paused. Its workers use the new settings, and report any problem with them, when you resume the task.
+
+Examples:
+  quorate task pause shop
+  quorate task update shop.yaml
+  quorate task resume shop";
+
+const CHECK_EXAMPLES: &str = "\
+Examples:
+  quorate task check shop.yaml source.yaml";
+
+const VERIFY_EXAMPLES: &str = "\
+The exit code is 0 if all tables are equal, 1 if any table differs, and 4 if the result is undecided.
+
+Examples:
+  quorate task verify shop.yaml source.yaml";
+
+const CHOICE_EXAMPLES: &str = "\
+If you combine a task name, --source and --worker, a subtask must match all of them.
+
+Examples:
+  quorate task status
+  quorate task pause shop
+  quorate task resume shop --source orders
+  quorate task stop --worker worker-1";
+
+const JOB_TASKS: &str =
+    "`quorate task` manages only migration tasks. For the tasks of a job, run `quorate job show JOB`";
+
+/// Manage migration tasks.
 #[derive(Debug, Subcommand)]
 #[command(after_help = EXAMPLES)]
 pub(crate) enum TaskCommand {
-    /// Start the task of a file, and wait until it is fixed where it begins
-    #[command(after_help = EXAMPLES)]
+    /// Start a migration task from a file, and wait until its workers are copying data
+    #[command(after_help = START_EXAMPLES)]
     Start {
-        /// YAML, TOML or JSON; - for stdin
+        /// The task file, in YAML, TOML or JSON; use - for stdin
         file: PathBuf,
-        /// Only on these of its sources
+        /// Start the task only on these sources
         #[arg(short, long = "source", value_name = "SOURCE", value_delimiter = ',')]
         sources: Vec<String>,
-        /// First delete its checkpoints in the target database, so that it begins anew
+        /// Delete the task's checkpoints from the target database first, so that the migration starts from scratch
         #[arg(long)]
         remove_meta: bool,
+        /// Return as soon as the cluster has accepted the task, without waiting for its workers
+        #[arg(long)]
+        no_wait: bool,
     },
-    /// Change the sources, filters, tuning or password of a task that is paused
-    #[command(after_help = EXAMPLES)]
+    /// Change the sources, filters, tuning options or password of a paused task
+    #[command(after_help = UPDATE_EXAMPLES)]
     Update {
-        /// Its file
+        /// The task file, in YAML, TOML or JSON; use - for stdin
         file: PathBuf,
     },
-    /// Say what is wrong in a file, and what would fail on its servers; change nothing
-    #[command(after_help = EXAMPLES)]
+    /// Validate a task file and check its database servers, without changing anything
+    #[command(after_help = CHECK_EXAMPLES)]
     Check(TaskFiles),
-    /// Compare the tables of a target database with those of the sources, and name the rows that differ
-    #[command(after_help = EXAMPLES)]
+    /// Compare the tables in the target database with the source tables, and list the rows that differ
+    #[command(after_help = VERIFY_EXAMPLES)]
     Verify(TaskFiles),
-    /// Wait until the sources' writes have ended and are applied, verify, and stop the task for good
+    /// Finish a migration: wait until the target has caught up, verify the tables, and stop the task permanently
     #[command(after_help = CUTOVER_EXAMPLES)]
     Cutover(CutoverArgs),
     /// Pause subtasks, and wait until they have stopped writing
-    #[command(after_help = EXAMPLES)]
+    #[command(after_help = CHOICE_EXAMPLES)]
     Pause(Choice),
-    /// Let subtasks go on, also after an error
-    #[command(after_help = EXAMPLES)]
-    Resume(Choice),
-    /// Let a subtask that an error has paused go on, without what it cannot copy
+    /// Resume subtasks that were paused by a command or by an error, and wait until they are running
+    #[command(after_help = CHOICE_EXAMPLES)]
+    Resume {
+        #[command(flatten)]
+        choice: Choice,
+        /// Return as soon as the cluster has accepted the request, without waiting for the workers
+        #[arg(long)]
+        no_wait: bool,
+    },
+    /// Skip the transaction that paused a subtask, or move the subtask to another position
     #[command(after_help = SKIP_EXAMPLES)]
     Skip(SkipArgs),
-    /// Let a subtask that an error has paused go on, with other statements in the place of a transaction
+    /// Run your own SQL statements instead of the transaction that paused a subtask
     #[command(after_help = REPLACE_EXAMPLES)]
     Replace(ReplaceArgs),
-    /// Stop subtasks, wait until they write no more, and forget them; their targets and checkpoints stay
-    #[command(after_help = EXAMPLES)]
+    /// Stop subtasks and delete them from the cluster; the copied data and the checkpoints are kept
+    #[command(after_help = CHOICE_EXAMPLES)]
     Stop(Choice),
-    /// Show what each subtask is expected to do, and does
-    #[command(after_help = EXAMPLES, visible_aliases = ["query-status", "list"])]
+    /// Show the expected stage, actual stage, position and error of each subtask
+    #[command(after_help = CHOICE_EXAMPLES, visible_aliases = ["query-status", "list"])]
     Status(Choice),
 }
 
-/// Each of these narrows it.
+/// Filters that select subtasks.
 #[derive(Debug, Args)]
 pub(crate) struct Choice {
-    /// Those of this task
+    /// The name of a migration task
     task: Option<String>,
-    /// Those of these sources
+    /// Select only the subtasks of these sources
     #[arg(short, long = "source", value_name = "SOURCE", value_delimiter = ',')]
     sources: Vec<String>,
-    /// Those on these workers
+    /// Select only the subtasks on these workers
     #[arg(short, long = "worker", value_name = "WORKER", value_delimiter = ',')]
     workers: Vec<String>,
 }
@@ -114,72 +157,57 @@ impl Choice {
         }
     }
 
-    async fn control(&self, shared: &Shared, action: StageAction) -> Result<(), Failure> {
+    async fn control(&self, shared: &Shared, action: StageAction, waits: bool) -> Result<(), Failure> {
         // An empty name, as from a variable that is not set, must not mean all tasks of a source.
         if self.task.as_ref().map_or(self.sources.is_empty() && self.workers.is_empty(), String::is_empty) {
-            return Err(Failure::usage("nothing is named: give a task, --source or --worker"));
+            return Err(Failure::usage(
+                "no subtasks are selected: specify a task name, --source or --worker",
+            ));
         }
 
+        let chosen = self.request();
         let reply = match action {
             StageAction::Stop => stop::stop(shared, self.request()).await?,
-            _ => stop::control(shared, &self.request(), action).await?,
+            _ => stop::control(shared, &chosen, action).await?,
         };
+        match action {
+            StageAction::Pause if waits => stop::paused(shared, &chosen).await?,
+            StageAction::Resume if waits => start::resumed(shared, &chosen).await?,
+            _ => {}
+        }
         say(shared, Some(reply.changed), &reply.notes)
-    }
-
-    /// Waits until the migration workers have fixed where these subtasks begin, so that all later commits are copied.
-    ///
-    /// A subtask without a migration worker is not waited for: the cluster's answer has said so. Nor is one
-    /// for a migration worker of the user's own.
-    async fn wait_for_beginnings(&self, shared: &Shared) -> Result<(), Failure> {
-        let chosen = self.request();
-        let behind = |status: &pb::SourceStatus| {
-            let is_ours = |it: &pb::Subtask| {
-                !it.target.is_empty() || matches!(Task::of_config(&it.config), Ok(Some(_)))
-            };
-            let is_open = |it: &&pb::Subtask| status.lacks_beginning(it) && is_ours(it);
-            let subtask = chosen_of(&chosen, status).find(is_open).filter(|_| status.bound.is_some())?;
-
-            let error = subtask.observed.as_ref().map(|it| it.error.as_str()).filter(|it| !it.is_empty());
-            let why = error.map(|error| format!(" ({error})")).unwrap_or_default();
-            Some(format!(
-                "task {} on {} has not begun{why}: what the server commits until it does is not copied",
-                subtask.task, subtask.source
-            ))
-        };
-        obeyed(shared, ("", self.task()), behind).await
     }
 }
 
 impl TaskCommand {
     pub(crate) async fn run(self, shared: &Shared) -> Result<(), Failure> {
+        let name = self.task_name().to_owned();
+
+        match self.dispatch(shared).await {
+            Err(failure) if failure.kind == Kind::Refused && is_unknown(shared, &name).await => Err(failure
+                .with_next(format!(
+                    "{JOB_TASKS}. See also `quorate job logs`, `quorate job pause` and `quorate job cancel`"
+                ))),
+            outcome => outcome,
+        }
+    }
+
+    /// The task that the command line names; empty if it names none.
+    fn task_name(&self) -> &str {
         match self {
-            Self::Start { file, sources, remove_meta } => {
-                for mut task in files::tasks(&file)? {
-                    if let Some(other) =
-                        sources.iter().find(|name| task.sources.iter().all(|it| it.name != **name))
-                    {
-                        return Err(Failure::usage(format!(
-                            "--source is {other:?}: task {} has no such source",
-                            task.name
-                        )));
-                    }
-                    task.sources.retain(|it| sources.is_empty() || sources.contains(&it.name));
+            Self::Pause(choice) | Self::Resume { choice, .. } | Self::Stop(choice) | Self::Status(choice) => {
+                choice.task()
+            }
+            Self::Skip(arguments) => arguments.task(),
+            Self::Replace(arguments) => arguments.task(),
+            _ => "",
+        }
+    }
 
-                    databases::check_sources(shared, &task, &[]).await?;
-                    if remove_meta {
-                        databases::remove_meta(shared, &task).await?;
-                    }
-
-                    let choice = Choice {
-                        task: Some(task.name.clone()),
-                        sources: sources.clone(),
-                        workers: Vec::new(),
-                    };
-                    change(shared, Change::StartTask(task)).await?;
-                    choice.wait_for_beginnings(shared).await?;
-                }
-                Ok(())
+    async fn dispatch(self, shared: &Shared) -> Result<(), Failure> {
+        match self {
+            Self::Start { file, sources, remove_meta, no_wait } => {
+                start_all(shared, &file, &sources, remove_meta, !no_wait).await
             }
             Self::Update { file } => {
                 for task in files::tasks(&file)? {
@@ -190,30 +218,83 @@ impl TaskCommand {
             Self::Check(files) => files.check(shared).await,
             Self::Verify(files) => files.verify(shared).await,
             Self::Cutover(arguments) => arguments.run(shared).await,
-            Self::Pause(choice) => {
-                choice.control(shared, StageAction::Pause).await?;
-
-                match stop::wait(shared, &choice.request())
-                    .await?
-                    .iter()
-                    .find(|(_, rest)| *rest == Rest::Running)
-                {
-                    None => Ok(()),
-                    Some((it, _)) => {
-                        Err(not_obeyed(&format!("task {} on {} has not paused yet", it.task, it.source)))
-                    }
-                }
-            }
-            Self::Resume(choice) => {
-                choice.control(shared, StageAction::Resume).await?;
-                choice.wait_for_beginnings(shared).await
-            }
+            Self::Pause(choice) => choice.control(shared, StageAction::Pause, true).await,
+            Self::Resume { choice, no_wait } => choice.control(shared, StageAction::Resume, !no_wait).await,
             Self::Skip(arguments) => arguments.run(shared).await,
             Self::Replace(arguments) => arguments.run(shared).await,
-            Self::Stop(choice) => choice.control(shared, StageAction::Stop).await,
+            Self::Stop(choice) => choice.control(shared, StageAction::Stop, true).await,
             Self::Status(choice) => status(shared, &choice).await,
         }
     }
+}
+
+/// Whether the cluster says that it has no migration task with this name.
+async fn is_unknown(shared: &Shared, task: &str) -> bool {
+    if task.is_empty() {
+        return false;
+    }
+    let Ok(cluster) = shared.cluster() else { return false };
+    let reply = cluster.call(page_request("", task, None)).await;
+    matches!(reply, Err(ClientError::Refused { code: pb::RefusalCode::NotFound, .. }))
+}
+
+/// Starts the tasks of a file. An error on the worker of one task does not keep the later tasks from starting.
+async fn start_all(
+    shared: &Shared,
+    file: &Path,
+    sources: &[String],
+    remove_meta: bool,
+    waits: bool,
+) -> Result<(), Failure> {
+    let mut failures = Vec::new();
+
+    for task in files::tasks(file)? {
+        let chosen =
+            pb::ControlTask { task: task.name.clone(), sources: sources.to_vec(), ..Default::default() };
+        let reply = match create(shared, task, sources, remove_meta).await {
+            Ok(reply) => reply,
+            Err(failure) => {
+                failures.push(failure);
+                break;
+            }
+        };
+
+        if waits && let Err(failure) = start::started(shared, &chosen).await {
+            failures.push(failure);
+        } else {
+            say(shared, Some(reply.changed), &reply.notes)?;
+        }
+    }
+
+    let join = |first: Failure, second: Failure| Failure {
+        kind: second.kind,
+        message: format!("{}\nerror: {}", first.message, second.message),
+        next: first
+            .next
+            .into_iter()
+            .chain(second.next)
+            .reduce(|first, second| format!("{first}\nnext: {second}")),
+    };
+    failures.into_iter().reduce(join).map_or(Ok(()), Err)
+}
+
+/// Creates the subtasks of a task on `sources`, or on all its sources if that list is empty.
+async fn create(
+    shared: &Shared,
+    mut task: pb::PutTask,
+    sources: &[String],
+    remove_meta: bool,
+) -> Result<pb::ChangeSourcesReply, Failure> {
+    if let Some(other) = sources.iter().find(|name| task.sources.iter().all(|it| it.name != **name)) {
+        return Err(Failure::usage(format!("--source is {other:?}: task {} has no such source", task.name)));
+    }
+    task.sources.retain(|it| sources.is_empty() || sources.contains(&it.name));
+
+    databases::check_sources(shared, &task, &[]).await?;
+    if remove_meta {
+        databases::remove_meta(shared, &task).await?;
+    }
+    submit(shared, Change::StartTask(task)).await
 }
 
 /// A subtask's progress in the form that people read.
@@ -267,5 +348,12 @@ async fn status(shared: &Shared, choice: &Choice) -> Result<(), Failure> {
         table.row([&it.task, &it.source, &worker, expected, stage, unit, &position, note].map(str::to_owned));
     }
 
-    if shared.output == Format::Json { output::json(&json!({ "subtasks": all })) } else { table.print() }
+    if shared.output == Format::Json {
+        return output::json(&json!({ "subtasks": all }));
+    }
+    table.print()?;
+    if all.is_empty() {
+        output::note(&format!("note: no migration tasks were found. {JOB_TASKS}"));
+    }
+    Ok(())
 }

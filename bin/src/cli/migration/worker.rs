@@ -18,51 +18,49 @@ use serde_json::json;
 use std::{path::PathBuf, time::Duration};
 
 const EXAMPLES: &str = "\
-A worker has one source at a time. One more than there are sources stands by.
+A migration worker handles one source at a time. Extra workers are standbys.
 
 Examples:
-  Run one; the paths of sources and targets are below /mnt/shared, which all workers see:
-    quorate worker run --name worker-1 --shared-dir /mnt/shared --data-dir /var/lib/quorate-worker
-  See all, and forget one that is gone for good:
-    quorate worker list
-    quorate worker remove worker-1";
+  quorate worker run --name worker-1 --shared-dir /mnt/shared --data-dir /var/lib/quorate-worker
+  quorate worker list
+  quorate worker remove worker-1";
 
-/// What can be done with workers.
+/// Manage migration workers.
 #[derive(Debug, Subcommand)]
 #[command(after_help = EXAMPLES)]
 pub(crate) enum WorkerCommand {
-    /// Run one worker until it is told to stop
+    /// Run a migration worker in the foreground
     #[command(after_help = EXAMPLES)]
     Run(RunArgs),
-    /// List workers with their sources
+    /// List migration workers and their sources
     #[command(after_help = EXAMPLES)]
     List,
-    /// Forget a worker that is offline, with its relay and its dumps
+    /// Remove an offline worker and its relay from the cluster; unfinished file loads restart on another worker
     #[command(after_help = EXAMPLES, visible_alias = "offline")]
     Remove {
-        /// Its name
+        /// The name of the worker
         name: String,
     },
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct RunArgs {
-    /// Its name, which stays with its data directory
+    /// A unique name for the worker; always use the same name with the same data directory
     #[arg(long)]
     name: String,
-    /// What the paths of sources and targets are relative to
+    /// The directory that all workers share; the paths of file sources and directory targets are relative to it
     #[arg(long, value_name = "DIRECTORY")]
     shared_dir: PathBuf,
-    /// For its dumps and its relay log
+    /// The local directory for the worker's dumps and relay log
     #[arg(long, value_name = "DIRECTORY")]
     data_dir: PathBuf,
-    /// It stops its work when it has not reached the masters for so long
+    /// The lease duration; the worker stops all work if it cannot reach the masters for this long
     #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = parse_period)]
     lease: Duration,
-    /// The same once a relay is started on it by name [default: --lease]
+    /// The lease duration after the worker has been named in `quorate relay start` [default: --lease]
     #[arg(long, value_name = "DURATION", value_parser = parse_period)]
     relay_lease: Option<Duration>,
-    /// How much of the source its relay log keeps
+    /// The maximum size of the relay log; the oldest data is deleted first
     #[arg(long, value_name = "SIZE", default_value = "1GiB", value_parser = parse_size)]
     relay_size: u64,
     /// Stop when stdin is closed

@@ -1,11 +1,17 @@
 """A client of Quorate, over the JSON that every master serves. docs/reference/python.md is its manual."""
 
+import pkgutil
+
 from .client import Client, Patience
 from .errors import Code, Error, LeaseLost, Refused, Unavailable
 from .messages import Message
 from .participant import Participant, Role
 from .proxy import Proxy
 from .routes import Routes
+
+# protoc writes the gRPC stubs to `quorate/v1` and `quorate/v2`, in a folder of the user's choice. Without this line, an
+# installed client would hide them.
+__path__ = pkgutil.extend_path(__path__, __name__)
 
 __all__ = [
     "Client",

@@ -7,6 +7,7 @@ import sys
 import uuid
 from typing import Any
 
+import pytest
 from fleet import Fleet, has, started
 from members import PORTS, SOON, b64, run, wait_until
 from programs import EXAMPLES, ROOT, TOOLS
@@ -58,12 +59,15 @@ def test_resources_carry_files_between_workers_and_go_with_their_job() -> None:
         assert files() == [0, 0]
 
 
-def test_a_job_type_in_python() -> None:
+@pytest.mark.parametrize("has_client", [False, True])
+def test_a_job_type_in_python(has_client: bool) -> None:
+    """The stubs and the Python client are both in a package named `quorate`."""
     with started() as fleet:
         protos = ROOT / "proto/proto"
         run(sys.executable, "-m", "grpc_tools.protoc", f"-I{protos}", "--python_out=.", "--grpc_python_out=.", *protos.glob("quorate/v1/*.proto"))
         fleet.agent("one")
-        words, environment = f"{sys.executable} {ROOT}/net/examples/squares.py", {"PYTHONPATH": str(pathlib.Path.cwd())}
+        path = f"{pathlib.Path.cwd()}:{ROOT}/net/python" if has_client else str(pathlib.Path.cwd())
+        words, environment = f"{sys.executable} {ROOT}/net/examples/squares.py", {"PYTHONPATH": path}
         fleet(f"job-type register squares -- {words}")
         fleet.apply(id="sum", type="squares", config="3 4", environment=environment)
         assert detail(fleet, "sum") == "25"

@@ -1,4 +1,4 @@
-"""A small vector store on Quorate. This runs one of its processes; docs/reference/python.md shows how they work together."""
+"""A small vector store on Quorate. This runs one of its processes; see docs/reference/python.md for the design."""
 
 import argparse
 import logging

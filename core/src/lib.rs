@@ -1,4 +1,4 @@
-//! The pure state machines of Quorate: every decision is made here, and nothing here acts on the world.
+//! The pure state machines of Quorate: election, jobs, failover and segment assignment, without any IO.
 //!
 //! # The contract
 //!

@@ -95,6 +95,10 @@ pub const EARLY_RENEWALS_LEVEL: u32 = 11;
 /// Masters whose programs know this level compare their histories, whatever the level of their cluster is.
 pub const HISTORIES_LEVEL: u32 = 11;
 
+/// Masters whose programs know this level ask a client to retry if its request needs a level that the cluster is about to
+/// reach.
+pub const AWAITED_RISE_LEVEL: u32 = 11;
+
 /// The newest feature level that shipped programs know.
 pub const SHIPPED_LEVEL: u32 = 11;
 

@@ -132,6 +132,11 @@ impl LeaderState {
         self.active
     }
 
+    /// The time since this leader was elected.
+    pub(crate) fn tenure(&self, now: Time) -> Duration {
+        now.since(self.elected_at)
+    }
+
     /// The calls to executors whose outcome it waits for.
     pub(crate) fn open_calls(&self) -> impl Iterator<Item = CallKey> {
         self.dispatch.open_calls()

@@ -52,6 +52,10 @@ impl Node {
         let Some((request_id, command)) = command else {
             return self.read_for(requester, caller, Question::Added(Box::new(request)));
         };
+        if !self.lead.as_ref().is_some_and(LeaderState::is_active) {
+            // The command cannot wait for the level here: below level 10, it would have to become one of `quorate.v1`.
+            return Err(self.unavailable("this node has just been elected").into());
+        }
         let request = request_id.map(|id| Ticket::of_added(id, request));
         self.change_if_allowed(requester, Unproposed { caller, request, command: command.into() })
     }

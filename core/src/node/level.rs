@@ -5,7 +5,7 @@ use super::{Node, ticket::Ticket};
 use crate::{
     command::{Command, FullCommand},
     contract::StopReason,
-    level::{FIRST_LEVEL, LARGE_REQUESTS_LEVEL, REQUEST_DIGESTS_LEVEL},
+    level::{AWAITED_RISE_LEVEL, FIRST_LEVEL, LARGE_REQUESTS_LEVEL, REQUEST_DIGESTS_LEVEL},
     limits::REQUEST_BYTES,
     mark::{self, CoverageMark},
     refuse,
@@ -69,6 +69,25 @@ impl Node {
         }
 
         Some(refuse::lacks_level(self.state.write_level(), needed))
+    }
+
+    /// Whether this refusal is for a feature level that the cluster is about to reach. Every new cluster starts at the
+    /// first level, and its first clients must retry instead of being told to upgrade.
+    pub(super) fn is_premature(&self, refusal: &pb::Refusal) -> bool {
+        let Some(lead) = &self.lead else { return false };
+        if self.config.level < AWAITED_RISE_LEVEL {
+            return false;
+        }
+
+        // A new leader expects the best of the members that have not reported yet, but not for long: they may be down.
+        let is_new = lead.tenure(self.now.time) < self.config.timing.request_timeout;
+        let reported = self.peer_levels.values().copied().fold(self.config.level, u32::min);
+        let Some(supported) = self.level_known_by_all().or(is_new.then_some(reported)) else { return false };
+
+        let most = self.state.level_record().most;
+        let target = if most == 0 { supported } else { supported.min(most) };
+        let level = self.state.feature_level();
+        (level + 1..=target).any(|needed| *refusal == refuse::lacks_level(level, needed))
     }
 
     /// Stops the node if its program does not support a state of this level. Returns whether it has stopped it.

@@ -431,6 +431,11 @@ impl Node {
     }
 
     pub(super) fn answer(&mut self, requester: Requester, reply: pb::ClientReply) {
+        if matches!(&reply.body, Some(client_reply::Body::Refusal(refusal)) if self.is_premature(refusal)) {
+            let refusal = self.unavailable("the cluster is still starting, or completing an upgrade");
+            return self.answer_with(requester, refused(refusal), RefusalReason::Unspecified);
+        }
+
         let reason = self.reason_in_state(&reply);
         self.answer_with(requester, reply, reason);
     }

@@ -49,6 +49,8 @@ struct Cluster {
     /// The attempts that were handed over with a tail.
     handed_over: Vec<v2::PreDispatchRequest>,
     events: Vec<AddedEvent>,
+    /// Arrives at the next leader before that has committed its first entry.
+    for_new_leader: Option<FullInput>,
     forwards: usize,
     now: Now,
     next_key: u64,
@@ -100,6 +102,7 @@ impl Cluster {
             calls: Vec::new(),
             handed_over: Vec::new(),
             events: Vec::new(),
+            for_new_leader: None,
             forwards: 0,
             now,
             next_key: 0,
@@ -121,6 +124,12 @@ impl Cluster {
             let Some((id, input)) = inputs.pop_front() else { return };
             if let Some(node) = self.nodes.get_mut(&id) {
                 node.step_full(self.now, input);
+
+                if node.lead.as_ref().is_some_and(|lead| !lead.is_active())
+                    && let Some(early) = self.for_new_leader.take()
+                {
+                    inputs.push_front((id, early));
+                }
             }
         }
     }

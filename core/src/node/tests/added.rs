@@ -237,6 +237,25 @@ fn one_released_driver_keeps_the_cluster_at_level_9_where_requests_are_lowered()
 }
 
 #[test]
+fn a_new_leader_does_not_reject_a_request_that_level_9_accepts() {
+    let mut client = Client::of(Cluster::with_released_drivers(3, &[1]));
+    client.cluster.lead(NodeId(2));
+    client.cluster.run(Duration::from_millis(200));
+
+    let mut request = v2::ApplyJobRequest::default();
+    request.request_id = client.next_id();
+    request.id = "web".into();
+    request.definition = Some(service(1));
+    let key = RequestKey(u64::MAX);
+    client.cluster.for_new_leader = Some(FullInput::Request(key, None, Box::new(request.clone().into())));
+    client.cluster.lead(NodeId(3));
+    client.cluster.run(Duration::from_millis(200));
+
+    assert_eq!(code(client.cluster.replies.remove(&key).unwrap().body), RefusalCode::Unavailable);
+    assert!(matches!(client.added(NodeId(3), request).0, Some(Reply::JobChange(_))));
+}
+
+#[test]
 fn an_older_follower_gets_an_answer_without_its_tail() {
     let mut client = Client::of(Cluster::with_released_drivers(3, &[1]));
     client.cluster.lead(NodeId(2));

@@ -188,3 +188,39 @@ fn a_program_that_is_too_old_stops_and_says_so() {
     old.hold(session, 2, 0);
     assert!(old.nodes.get_mut(&leader).unwrap().is_too_old(&raise));
 }
+
+/// The response codes for two reads and a write that the first level lacks.
+fn codes_of_newer_requests(cluster: &mut Cluster, node: NodeId) -> [pb::RefusalCode; 3] {
+    let grant = pb::keys_request::Call::Grant(quorate_proto::etcd::LeaseGrantRequest { id: 1, ttl: 60 });
+    let requests = [
+        Request::ReadFeed(pb::ReadFeedRequest::default()),
+        Request::AllocateTimestamps(pb::AllocateTimestampsRequest { count: 1 }),
+        Request::Keys(pb::KeysRequest { call: Some(grant) }),
+    ];
+    requests.map(|request| code(cluster.ask(node, request)))
+}
+
+#[test]
+fn clients_retry_while_the_level_is_about_to_rise_and_are_rejected_otherwise() {
+    use pb::RefusalCode::{Invalid, Unavailable};
+
+    let mut cluster = Cluster::mixed(&[1, 2, 3]);
+    let (leader, late) = (cluster.leader(), cluster.follower());
+    cluster.cut.push(late);
+    let follower = cluster.follower();
+    cluster.program(leader, NEXT);
+    cluster.program(follower, NEXT);
+    let expect = |cluster: &mut Cluster, code, when| {
+        cluster.run(Duration::from_millis(100));
+        for node in [leader, follower] {
+            assert_eq!(codes_of_newer_requests(cluster, node), [code; 3], "{when}, at node {node}");
+        }
+    };
+    expect(&mut cluster, Invalid, "one member is old");
+
+    cluster.program(late, NEXT);
+    expect(&mut cluster, Unavailable, "one member has not reported to the new leader");
+
+    cluster.run(Timing::default().request_timeout);
+    expect(&mut cluster, Invalid, "that member seems to be down");
+}

@@ -120,40 +120,50 @@ fn seeds_are_clean_and_what_they_plan_happens() {
 /// All masters lose power after one of two voters has applied its own replacement, and before the other has stored that commit.
 #[test]
 fn a_replaced_directory_is_kept_until_the_change_is_confirmed() {
-    let plan = FullPlan::read(include_str!("plans/stack-replaced-unconfirmed.json")).unwrap();
+    assert_clean_in(
+        include_str!("plans/stack-replaced-unconfirmed.json"),
+        "members: a replaced directory is still needed",
+    );
+}
+
+/// Runs a saved plan with further seeds until it reaches the situation of its bug. Every run must be clean.
+#[track_caller]
+fn assert_clean_in(json: &str, situation: &str) {
+    let plan = FullPlan::read(json).expect("a saved plan is valid");
 
     let gets_there = |number| {
         let outcome = Level::Stack.run_full(&plan.clone().with_seed(plan.seed() + number), true, None);
         assert_eq!((outcome.violation, outcome.released.excused), (None, None));
-        outcome.released.counts.contains_key("members: a replaced directory is still needed")
+        outcome.released.counts.contains_key(situation)
     };
-    assert!((0..50).any(gets_there), "change the plan until one of its seeds gets there");
-}
-
-#[track_caller]
-fn assert_plan_is_clean(json: &str) {
-    let plan = FullPlan::read(json).expect("a saved plan is valid");
-
-    let outcome = Level::Stack.run_full(&plan, true, None);
-    assert_eq!((outcome.violation, outcome.released.excused), (None, None));
+    assert!((0..50).any(gets_there), "change the plan until one of its seeds reaches `{situation}`");
 }
 
 /// Pieces have one item, syncs take up to 200 ms, and more writes come than the leader could sync one by one.
 #[test]
 fn a_slow_disk_catches_up_although_pieces_are_small() {
-    assert_plan_is_clean(include_str!("plans/stack-writes-pile-up.json"));
+    assert_clean_in(
+        include_str!("plans/stack-writes-pile-up.json"),
+        "disk: a backlog shares a sync although pieces are smaller",
+    );
 }
 
 /// A member is added over etcd's API. It runs on while the cluster is held at level 1, which has no names, and is released.
 #[test]
 fn a_member_announces_itself_again_after_a_downgrade() {
-    assert_plan_is_clean(include_str!("plans/stack-names-forgotten.json"));
+    assert_clean_in(
+        include_str!("plans/stack-names-forgotten.json"),
+        "members: a downgrade has deleted the name of an added member",
+    );
 }
 
 /// An executor with local resources is removed, and never registers again.
 #[test]
 fn a_removed_executor_deletes_its_resources() {
-    assert_plan_is_clean(include_str!("plans/stack-removed-with-files.json"));
+    assert_clean_in(
+        include_str!("plans/stack-removed-with-files.json"),
+        "executor kept out while it has local resources",
+    );
 }
 
 #[test]

@@ -6,6 +6,7 @@ use crate::draw::{Purpose, again, within};
 use prost::bytes::Bytes;
 use quorate_core::{
     contract::{LogPosition, Snapshot, Write},
+    limits::piece,
     state::{State, StoredValues},
 };
 use quorate_net::{
@@ -178,5 +179,10 @@ impl Simulation {
         world.check_claims();
         world.check_lock_holders();
         world.follow_members();
+
+        world.count_forgotten_names();
+        if batch.len() > piece(usize::MAX) {
+            world.count("disk: a backlog shares a sync although pieces are smaller");
+        }
     }
 }

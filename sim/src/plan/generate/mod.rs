@@ -37,7 +37,7 @@ use crate::{draw::again, endpoint::PLACES};
 use quorate_core::{level::VALUE_FILES_LEVEL, random::Rng};
 
 /// Increased with every change of the plans that seeds generate.
-pub const GENERATOR: u32 = 40;
+pub const GENERATOR: u32 = 41;
 
 /// The limits of generated plans.
 #[derive(Clone, Copy, Debug)]

@@ -55,6 +55,15 @@ impl World {
         (self.plan.masters.founding()..self.masters.len()).filter_map(record).collect()
     }
 
+    /// Counts the situation in which a member that has announced itself must do so again.
+    pub(in crate::stack) fn count_forgotten_names(&mut self) {
+        if self.commits.reference.state.feature_level() < KEYS_LEVEL
+            && self.added().iter().any(|(place, it)| it.client_address == address(*place, false).client)
+        {
+            self.count("members: a downgrade has deleted the name of an added member");
+        }
+    }
+
     /// Checks that no learner votes unless that was asked for. Returns a member that has yet to become what it was added as,
     /// whether or not that call was answered.
     pub(in crate::stack) fn joining(&mut self) -> Option<String> {

@@ -26,11 +26,15 @@ use quorate_core::{
 };
 use quorate_net::{
     Client, ClientOptions, Credentials,
-    agent::{ExecutorParts, machine::Bucket, run_executor},
+    agent::{
+        ExecutorParts,
+        machine::{Bucket, Files as _},
+        run_executor,
+    },
     rt::{Duration, Listener, Notify},
 };
 use quorate_proto::v1::{self as pb, client_reply::Body, client_request::Body as Ask};
-use std::{future::pending, net::IpAddr, sync::Arc};
+use std::{future::pending, net::IpAddr, path::Path, sync::Arc};
 
 /// The directory of local resources.
 const RESOURCES: &str = "job-resources";
@@ -123,6 +127,12 @@ impl World {
             {
                 self.lease_renewed(place, sent);
                 answer.ttl_ms
+            }
+            (Some(Ask::RegisterExecutor(_)), Some(Body::Refusal(refusal)))
+                if refusal.code() == pb::RefusalCode::Precondition
+                    && !self.executors[place].files.names(Path::new(RESOURCES)).is_empty() =>
+            {
+                return self.count("executor kept out while it has local resources");
             }
             _ => return,
         };

@@ -5,6 +5,7 @@ use crate::{
     agreed::HOLDER_LUCK,
     plan::{Action, ActionKind, EtcdStep, FaultKind, JobPlan, Operation},
 };
+use quorate_core::limits::TRAILING_ENTRIES;
 
 /// Varies which disks are slow, by how much, how evenly and since when; the distance; the load; and how leaders end.
 pub(super) fn slow(stage: &mut Stage) {
@@ -12,6 +13,8 @@ pub(super) fn slow(stage: &mut Stage) {
     stage.plan.duration_ms += 20_000.min(4 * stage.plan.duration_ms);
     stage.plan.duration_ms = stage.plan.duration_ms.min(60_000);
     stage.serial_syncs = true;
+    // With less, a short restart needs a snapshot, and a failover may have to wait for that.
+    stage.plan.masters.trailing_entries = TRAILING_ENTRIES;
     stage.executors(2, 5_000);
     stage.plan.executors.heartbeat_ms = 500;
     stage.plan.clients[0].timeout_ms = 5_000;

@@ -18,15 +18,9 @@ use quorate_net::{
     tape::TapeOptions,
 };
 pub(crate) use quorate_net::{
-    Client, ClientError, SCRUB_PAUSE, SCRUB_RATE, ScrubOptions,
+    Client, ClientError,
     client::{ClientStream, Expected},
-    is_ready,
-    limits::TAPE_BYTES,
-    storage::{
-        self, SpaceLimits,
-        space::{QUOTA_BYTES_MIN, RESERVE_BYTES},
-        values::VALUE_MEMORY_BYTES,
-    },
+    is_ready, storage,
 };
 use quorate_proto::{v1 as pb, v2};
 use std::{

@@ -169,6 +169,22 @@ fn a_circle_is_found_through_the_re_export_of_a_third_module() {
 }
 
 #[test]
+fn a_circle_is_found_through_the_re_export_of_another_crate() {
+    for (re_export, used) in [("pub use other::C;", "C"), ("pub use other::c::{self};", "c::C")] {
+        let graph = graph_of(
+            Nodes::Modules,
+            &[
+                ("lib.rs", "mod a; mod b;"),
+                ("a.rs", &format!("{re_export} use crate::b::B;")),
+                ("b.rs", &format!("pub struct B(crate::a::{used});")),
+            ],
+        );
+
+        assert_eq!(graph::circles(&graph).len(), 1, "{re_export}");
+    }
+}
+
+#[test]
 fn relatives_tests_texts_and_bare_re_exports_are_no_imports() {
     let ignored = r##"
         pub use crate::b::B;

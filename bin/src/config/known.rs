@@ -5,20 +5,20 @@ use super::{
     identity::cluster_id,
     values::{Members, format_members, parse_members},
 };
-use crate::{
-    cluster::storage::{
+use crate::failure::Failure;
+use quorate_core::{
+    contract::MemberAddress,
+    types::{ClusterId, NodeId},
+};
+use quorate_net::{
+    metastore::Metastore,
+    storage::{
         Disk, DiskError, FileDisk, Identity,
         disk::{read_all, remove_if_there},
         lineage::ClusterOrigin,
         survivor::examine,
     },
-    failure::Failure,
 };
-use quorate_core::{
-    contract::MemberAddress,
-    types::{ClusterId, NodeId},
-};
-use quorate_net::metastore::Metastore;
 use std::{path::Path, sync::Arc};
 
 /// The file with the cluster's id and members, as a master was told them when it joined.

@@ -7,11 +7,7 @@ use super::{
     server,
     values::{Members, format_members, parse_members, parse_number},
 };
-use crate::{
-    cluster::storage::{FileDisk, Identity},
-    failure::Failure,
-    output,
-};
+use crate::{failure::Failure, output};
 use futures::future::join_all;
 use quorate_core::{
     contract::MemberAddress,
@@ -23,6 +19,7 @@ use quorate_net::{
     client::ask_peer,
     kubernetes::{StatefulSet, address_of},
     limits::SCALE_PERIOD,
+    storage::{FileDisk, Identity},
 };
 use quorate_proto::v1::{self as pb, MemberPart};
 use std::path::{Path, PathBuf};

@@ -14,20 +14,24 @@ use super::{
         parse_number, parse_period, parse_size,
     },
 };
-use crate::{
-    cluster::{
-        QUOTA_BYTES_MIN, RESERVE_BYTES, SCRUB_PAUSE, SCRUB_RATE, ScrubOptions, SpaceLimits, TAPE_BYTES,
-        VALUE_MEMORY_BYTES,
-    },
-    failure::Failure,
-};
+use crate::failure::Failure;
 use quorate_core::{
     contract::{Config, ConfigError, FlowControl, LeaseTimes, LogBytes, Timing},
     level::{FEATURE_LEVEL, SHIPPED_LEVEL},
     limits,
     types::{ClusterId, NodeId, StorageId},
 };
-use quorate_net::{limits::TOKEN_TTL, server::Security, tls::ClientAuth};
+use quorate_net::{
+    SCRUB_PAUSE, SCRUB_RATE, ScrubOptions,
+    limits::{TAPE_BYTES, TOKEN_TTL},
+    server::Security,
+    storage::{
+        SpaceLimits,
+        space::{QUOTA_BYTES_MIN, RESERVE_BYTES},
+        values::VALUE_MEMORY_BYTES,
+    },
+    tls::ClientAuth,
+};
 use std::{fmt::Write as _, path::PathBuf, time::Duration};
 
 /// `quorate server`.

@@ -1,15 +1,13 @@
 //! Keeps a copy of the small files that say whose a data directory is. No peer could give those back.
 
-use crate::{
-    cluster::storage::{
-        Disk, DiskError, FileDisk, Identity, OpenError,
-        disk::{read_all, remove_if_there},
-        identity,
-        segment::{self, SEGMENT_HEADER_BYTES, SegmentHeader},
-    },
-    output,
-};
+use crate::output;
 use prost::Message;
+use quorate_net::storage::{
+    Disk, DiskError, FileDisk, Identity, OpenError,
+    disk::{read_all, remove_if_there},
+    identity,
+    segment::{self, SEGMENT_HEADER_BYTES, SegmentHeader},
+};
 use std::{collections::BTreeMap, path::Path};
 
 const COPY: &str = "identity.copy";

@@ -230,7 +230,10 @@ impl Modules {
         let is_own = !found.is_empty();
         let Some(hops) = hops.checked_sub(1) else { return found };
 
+        // A name of another crate resolves to nothing, but this module passes it on all the same.
+        let mut is_imported = false;
         for (_, path) in source.bindings.iter().filter(|(bound, _)| bound == name) {
+            is_imported = true;
             found.extend(self.resolve(place, path, hops));
         }
         if found.is_empty() {
@@ -238,7 +241,7 @@ impl Modules {
         }
 
         // The name is not the module's own, so whoever takes it from here depends on this module too.
-        if !found.is_empty() && !is_own {
+        if (is_imported || !found.is_empty()) && !is_own {
             found.push(Found::Passed { owner: place.to_vec(), name: name.to_owned() });
         }
         found

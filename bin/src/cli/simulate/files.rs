@@ -1,23 +1,23 @@
 //! Finds and reads the files of a simulation.
 
 use crate::{
-    cli::job::file::{self, JobFile},
+    cli::job::{
+        file::{self, JobFile},
+        folders,
+    },
     config::{
         document::{self, Value},
         reader::{Field, Findings, Keys},
     },
     failure::Failure,
-    output::{self, harmless},
+    output::harmless,
 };
 use quorate_proto::message;
 use quorate_scenario::Job;
 use std::{
     cell::RefCell,
-    fs, io,
     path::{Component, Path, PathBuf},
 };
-
-const EXTENSIONS: [&str; 4] = ["toml", "yaml", "yml", "json"];
 
 pub(super) fn is_same(one: &Path, other: &Path) -> bool {
     one.canonicalize().is_ok_and(|one| other.canonicalize().is_ok_and(|other| one == other))
@@ -41,53 +41,7 @@ pub(super) fn relative(target: &Path, beside: &Path) -> PathBuf {
 
 /// Puts the job files of each folder in its place, in the order of their names. `others` are no job files.
 pub(super) fn job_files(paths: &[PathBuf], others: &[&Path]) -> Result<Vec<PathBuf>, Failure> {
-    let mut all = Vec::new();
-
-    for path in paths {
-        if !path.is_dir() {
-            all.push(path.clone());
-            continue;
-        }
-
-        let mut found =
-            documents_in(path).map_err(|error| Failure::usage(format!("{}: {error}", path.display())))?;
-        found.retain(|file| !others.iter().any(|other| is_same(file, other)));
-        if found.is_empty() {
-            let endings = EXTENSIONS.join(", .");
-            return Err(Failure::usage(format!(
-                "{} has no job file: their names end in .{endings}",
-                path.display()
-            )));
-        }
-        all.extend(found);
-    }
-    Ok(all)
-}
-
-fn documents_in(folder: &Path) -> io::Result<Vec<PathBuf>> {
-    let mut found = Vec::new();
-
-    for entry in fs::read_dir(folder)? {
-        let path = entry?.path();
-        if path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b".")) {
-            continue;
-        }
-
-        let is_document = path
-            .extension()
-            .is_some_and(|own| EXTENSIONS.iter().any(|known| own.eq_ignore_ascii_case(known)));
-        if path.is_dir() {
-            output::note(&harmless(&format!(
-                "note: the folder {} is read only if you name it",
-                path.display()
-            )));
-        } else if is_document {
-            found.push(path);
-        }
-    }
-
-    found.sort();
-    Ok(found)
+    folders::job_files(paths, |file| others.iter().any(|other| is_same(file, other)))
 }
 
 /// Reads job files as `job apply` does.

@@ -23,7 +23,7 @@ KINDS = [
     *(pytest.param(kind, marks=pytest.mark.stage("mariadb")) for kind in (MySql8, MySql)),
 ]
 # Those of MariaDB take about two minutes.
-SEEDS = {MariaDb: "0..4", MySql8: "0..2", MySql: "0..2"}
+SEEDS = {MariaDb: "0..5", MySql8: "0..2", MySql: "0..2"}
 ROUNDS = 5
 # After these, the load is left to finish.
 LOAD_ROUNDS = 3
@@ -75,7 +75,7 @@ def start(copy, dice):
 
     # Chunks of one row make the load long enough for faults.
     tuning = {"mydumper": {"statement-size": 1}, "loader": {"pool-size": dice.randint(1, 4)}}
-    copy.start(
+    copy.submit(
         {**tuning, "route-rules": ["all"], "filter-rules": ["keep"]},
         block_allow_list={"own": {"do-dbs": [copy.name], "ignore-tables": [{"db-name": "*", "tbl-name": "left_out"}]}},
         routes={"all": {**own, "target-schema": copy.routed}},

@@ -30,6 +30,16 @@ def offered(text):
     return flags | variables | choices - {""}
 
 
+# Prose in the help of 0.4.0 that looks like a flag, because it begins a line or runs into the flag before it.
+PROSE = {
+    ("etcd",): {"--peer-skip-client-san-verificationa"},
+    ("member", "set-priority"): {"-100"},
+    ("snapshot",): {"--node"},
+    ("snapshot", "save"): {"--node"},
+    ("snapshot", "status"): {"--node"},
+}
+
+
 def required(text):
     """How many arguments the first line of the usage cannot do without."""
     usage = re.search(r"Usage: (.*)", text)[1]
@@ -51,7 +61,7 @@ def test_each_released_command_takes_all_that_it_took():
 
     for command, before in released.items():
         now = help_of(PROGRAM, command)
-        assert offered(before) - offered(now) == set(), command
+        assert offered(before) - offered(now) - PROSE.get(command, set()) == set(), command
         assert required(now) <= required(before), command
 
 

@@ -17,8 +17,8 @@ const STORIES: [(&str, &str); 16] = [
     ("members", "update-member prefer add-member promote:3 remove-member:3 +wait replace-member:1 +wait +replace \
         know-member:1 promote:1 list-members transfer:1"),
     ("joint-change", "&demote-two demote:2 +wait leave-joint refuse-change promote promote:1 demote:1"),
-    ("etcd", "import limit-keys grant-lease grant-lease:1 txn:12 txn-once txn-if txn-nested keep-lease renew-leases put-batch read-lease revoke-lease:1 \
-        compact:3 free-compacted quota-alarm name-member txn renew-early +wait expire-keys compact-keys:6"),
+    ("etcd", "import limit-keys grant-lease grant-lease:4 txn:12 txn-once txn-if txn-nested keep-lease keep-lease:1 renew-leases:1 \
+        put-batch read-lease revoke-lease:1 compact:3 free-compacted quota-alarm name-member txn renew-early +wait expire-keys compact-keys:6"),
     ("logins", "add-user add-user:1 add-role add-role:1 grant-role grant-role:3 grant:1 revoke:1 set-password:1 revoke-role:3 limit \
         end-login note-backup audit-keys delete-role:1 delete-user:1 enable-logins @open-session @put @disable-logins"),
     ("executors", "register register:1 submit:1 refuse-attempt report get-job drain cancel +wait force-cancel +wait forget \

@@ -28,7 +28,7 @@ impl Role for AgentRole {
         Key { name: "endpoints", flag: "endpoints", variable: "QUORATE_ENDPOINTS", value: "LIST", help: "" },
         Key { name: "name", flag: "name", variable: "QUORATE_NAME", value: "NAME", help: "Display name of this executor [default: the host name]" },
         Key { name: "listen", flag: "listen", variable: "QUORATE_LISTEN", value: "ADDRESS", help: "Address to listen on for masters. Port 0 selects any free port [default: 127.0.0.1:0]" },
-        Key { name: "advertise", flag: "advertise", variable: "QUORATE_ADVERTISE", value: "ADDRESS", help: "Address that masters use to connect to this executor [default: the listen address, or for 0.0.0.0 and [::], the local address that is used to reach the masters]" },
+        Key { name: "advertise", flag: "advertise", variable: "QUORATE_ADVERTISE", value: "ADDRESS", help: "Address that masters use to connect to this executor. If the executor listens on all interfaces, the default is the local address that it uses to reach the masters [default: the listen address]" },
         Key { name: "slots", flag: "slots", variable: "QUORATE_SLOTS", value: "NUMBER", help: "Number of task slots, from 1 to 1000 [default: the number of CPUs]" },
         Key { name: "data_dir", flag: "data-dir", variable: "QUORATE_DATA_DIR", value: "DIRECTORY", help: "Directory for the working directories of tasks. Each executor needs its own directory" },
         Key { name: "labels", flag: "labels", variable: "QUORATE_LABELS", value: "LIST", help: "Labels for placement constraints, such as zone=a,disk=fast" },

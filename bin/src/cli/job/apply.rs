@@ -97,7 +97,7 @@ pub(crate) struct Files {
     /// Job files in TOML, YAML or JSON, directories of job files, or `-` for stdin
     #[arg(value_name = "FILE", required_unless_present = "flagged")]
     paths: Vec<PathBuf>,
-    /// Another way to give a FILE, as in kubectl; can be repeated
+    /// Same as the FILE argument, for users of `kubectl apply -f`; can be repeated
     #[arg(short = 'f', long = "file", alias = "filename", value_name = "FILE")]
     flagged: Vec<PathBuf>,
 }

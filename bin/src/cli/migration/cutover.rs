@@ -23,8 +23,9 @@ use std::time::{Duration, Instant};
 const POLL: Duration = Duration::from_millis(250);
 
 pub(super) const CUTOVER_EXAMPLES: &str = "\
-Stop all writes to the sources first. Exit code 0 means that the tables were verified, and that no worker can write to the target
-again. You can then switch your applications to the target.
+Stop all writes to the sources first. \
+Exit code 0 means that the tables were verified, and that no worker can write to the target again. \
+You can then switch your applications to the target.
 
 Examples:
   quorate task cutover shop.yaml source.yaml";

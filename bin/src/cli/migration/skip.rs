@@ -31,7 +31,7 @@ struct Paused {
     /// The source of the paused subtask; required if errors have paused several subtasks
     #[arg(short, long)]
     source: Option<String>,
-    /// The task file, which supplies the target's password; `skip` needs it only below feature level 10, or with a worker older than 0.4.0
+    /// The task file, which supplies the target's password. `task replace` needs the file if the target requires a password. `task skip` needs it only below feature level 10, or with a worker older than 0.4.0
     #[arg(short, long)]
     file: Option<PathBuf>,
 }

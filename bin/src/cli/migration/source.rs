@@ -29,8 +29,8 @@ Examples:
   quorate source update orders.yaml --connect";
 
 const RELAY_EXAMPLES: &str = "\
-A relay caches a source's most recent data on a worker's disk, and subtasks read from that cache. A relay on a standby worker
-keeps the data available after a failover.
+A relay caches a source's most recent data on a worker's disk, and subtasks read from that cache. \
+A relay on a standby worker keeps the data available after a failover.
 
 Examples:
   quorate relay start -s orders

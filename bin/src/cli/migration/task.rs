@@ -33,8 +33,9 @@ Examples:
   quorate task verify shop.yaml source.yaml";
 
 const START_EXAMPLES: &str = "\
-The command waits for up to --timeout, but not for the whole load. If a worker reports an error or does not connect in time,
-the command exits with 1 and the task still exists. If a source has no worker yet, the command prints a warning and succeeds.
+The command waits for up to --timeout, but does not wait for the load to finish. \
+If a worker reports an error or does not connect in time, the command exits with 1 and the task still exists. \
+If a source has no worker yet, the command prints a warning and succeeds.
 
 Examples:
   quorate task start shop.yaml

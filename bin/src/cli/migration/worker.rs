@@ -57,7 +57,7 @@ pub(crate) struct RunArgs {
     /// The lease duration; the worker stops all work if it cannot reach the masters for this long
     #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = parse_period)]
     lease: Duration,
-    /// The lease duration after the worker has been named in `quorate relay start` [default: --lease]
+    /// The lease duration that replaces --lease once you start a relay on this worker by name, with `quorate relay start` [default: the value of --lease]
     #[arg(long, value_name = "DURATION", value_parser = parse_period)]
     relay_lease: Option<Duration>,
     /// The maximum size of the relay log; the oldest data is deleted first

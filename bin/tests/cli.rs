@@ -56,7 +56,7 @@ fn invalid_flags_are_usage_errors() {
         &["job", "submit", "--env", "X=1", "--env", "X=2", "--", "true"],
         "--env X is given twice",
     );
-    assert_wrong_use(&["job", "submit", "--id", "a/b", "--", "true"], "`a/b` is no job id");
+    assert_wrong_use(&["job", "submit", "--id", "a/b", "--", "true"], "`a/b` is not a valid job ID");
     assert_wrong_use(&["job", "show", "-x"], "-x");
     assert_wrong_use(&["kv", "cas", "k", "v"], "--if-absent");
     assert_wrong_use(&["kv", "cas", "k", "v", "--if-absent", "--if-revision", "3"], "--if-revision");
@@ -246,7 +246,7 @@ fn version_is_a_command_too() {
 fn a_synonym_runs_the_command_that_it_stands_for() {
     // Only the command itself checks an id, after the arguments are parsed.
     for verb in ["status", "rm", "drop", "remove"] {
-        assert_wrong_use(&["job", verb, "a/b"], "`a/b` is no job id");
+        assert_wrong_use(&["job", verb, "a/b"], "`a/b` is not a valid job ID");
     }
 }
 

@@ -151,11 +151,11 @@ impl ElectArgs {
                 leadership = election.elected() => leadership,
             };
             let token = leadership.token();
-            tracing::info!(token, "leads");
+            tracing::info!(token, "elected leader; starting the command");
 
             let mut reign = Reign { until: leadership.until(), leadership, is_ending: false };
             match self.command(&config, token).run(&mut reign, &mut interruptions).await {
-                Ok(End::TenureLost) => tracing::warn!(token, "leads no more: the command has ended"),
+                Ok(End::TenureLost) => tracing::warn!(token, "lost leadership; the command has ended"),
                 Ok(End::Succeeded | End::Interrupted) => break Ok(()),
                 Err(failure) => break Err(failure),
             }

@@ -27,8 +27,11 @@ pub(super) fn improve(error: &mut clap::Error, root: &Command, arguments: &[Stri
     let text = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
     let rejected = text(ContextKind::InvalidArg);
     let is_typo = typo_of(&rejected, [text(ContextKind::SuggestedArg).as_str()]).is_some();
+    let whole = whole_word(&typed, &rejected).filter(|_| error.kind() == ErrorKind::UnknownArgument);
 
     let tips = match error.kind() {
+        // Advice for the first letter would be about another flag.
+        _ if whole.is_some() => for_single_dash(root, &typed).or_else(|| all_flags(&typed, String::new())),
         ErrorKind::UnknownArgument if rejected.starts_with('-') => {
             let own_flags = || all_flags(&typed, text(ContextKind::Suggested)).filter(|_| !is_typo);
             for_single_dash(root, &typed).or_else(|| for_flag(root, &typed, &rejected)).or_else(own_flags)
@@ -46,13 +49,31 @@ pub(super) fn improve(error: &mut clap::Error, root: &Command, arguments: &[Stri
     };
 
     error.remove(ContextKind::SuggestedSubcommand);
-    if tips.is_some() || !is_typo {
-        error.remove(ContextKind::SuggestedArg);
+    if let Some(whole) = whole {
+        error.insert(ContextKind::InvalidArg, ContextValue::String(whole.to_owned()));
+        error.remove(ContextKind::Suggested);
+    }
+    if (tips.is_some() || !is_typo) && error.remove(ContextKind::SuggestedArg).is_some() {
+        // clap also puts its suggestion in the usage line, where it looks like a required flag.
+        let name = [&[root.get_name()], &typed.path[..]].concat().join(" ");
+        let usage = typed.command.clone().bin_name(name).render_usage();
+        error.insert(ContextKind::Usage, ContextValue::StyledStr(usage));
     }
     if let Some(tips) = &tips {
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(tips.iter().map(Into::into).collect()));
     }
     tips.unwrap_or_default()
+}
+
+/// The long flag with one dash, such as `-diff`, of which clap rejected only the first letter.
+fn whole_word<'a>(typed: &Typed<'a>, rejected: &str) -> Option<&'a str> {
+    typed.flags.iter().copied().find(|flag| {
+        let rest = flag.strip_prefix(rejected).filter(|_| rejected.len() == 2).unwrap_or_default();
+        // `-it` is two short flags, and `-wjson` is a short flag with its value.
+        rest.len() > 1
+            && rest.bytes().all(|it| it.is_ascii_lowercase() || it == b'-')
+            && !is_one_of(rest, "json|table")
+    })
 }
 
 /// Tips for an unknown command, or for an argument that the command does not take.

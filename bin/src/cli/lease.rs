@@ -32,7 +32,7 @@ pub(super) enum LeaseCommand {
     /// Create a lease, and print its ID
     #[command(after_help = EXAMPLES)]
     Grant {
-        /// Time to live, such as 30s. The minimum is 2s
+        /// Time to live, such as 30s. A time below the minimum of 2s is rounded up
         #[arg(value_parser = parse_seconds)]
         ttl: i64,
     },

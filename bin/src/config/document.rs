@@ -54,7 +54,7 @@ pub(crate) enum Value {
 pub(crate) fn text(file: &Path) -> Result<String, String> {
     let mut bytes = Vec::new();
     let read = File::open(file).and_then(|file| file.take(FILE_BYTES + 1).read_to_end(&mut bytes));
-    if read.map_err(|error| format!("it cannot be read: {error}"))? as u64 > FILE_BYTES {
+    if read.map_err(|error| format!("the file cannot be read: {error}"))? as u64 > FILE_BYTES {
         return Err(format!("it has more than {FILE_BYTES} bytes, which is the limit"));
     }
     encoding::decode(&bytes)
@@ -102,7 +102,7 @@ fn toml_table(text: &str) -> Result<DeTable<'_>, String> {
             let code = it.escape_unicode();
             format!(" (the line has the letter {code}, which looks like a blank or a quote, and is none)")
         });
-        format!("line {line}: this is no TOML: {}{}", error.message(), stray.unwrap_or_default())
+        format!("line {line}: invalid TOML: {}{}", error.message(), stray.unwrap_or_default())
     })
 }
 
@@ -155,7 +155,7 @@ pub(crate) fn json(text: &str) -> Result<Node, String> {
 }
 
 fn no_json(error: &serde_json::Error) -> String {
-    format!("line {}: this is no JSON: {error}", error.line())
+    format!("line {}: invalid JSON: {error}", error.line())
 }
 
 /// Collects the members of a JSON object in their order, duplicate keys included.

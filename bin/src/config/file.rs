@@ -249,7 +249,7 @@ mod tests {
     #[test]
     fn invalid_toml_and_values_of_a_wrong_kind_are_refused_with_their_line() {
         let failure = parse_server("node = 1\nnode = 2\n").unwrap_err();
-        assert!(failure.message.starts_with("q.toml, line 2: this is no TOML"), "{failure}");
+        assert!(failure.message.starts_with("q.toml, line 2: invalid TOML"), "{failure}");
         let failure = parse_server("node = 1\ncluster_token = \u{201c}a\u{201d}\n").unwrap_err();
         assert!(failure.message.contains("line 2") && failure.message.contains("\\u{201c}"), "{failure}");
         let failure = parse_server("\nnode = 1.5\n").unwrap_err();

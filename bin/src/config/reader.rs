@@ -154,7 +154,7 @@ impl<'a> Field<'a> {
     fn is_map(&self) -> bool {
         let is_map = self.value().map(|value| matches!(value, Value::Map(_)));
         if is_map == Some(false) {
-            self.fail("it must have keys with values");
+            self.fail("it must be a table of keys and values");
         }
         is_map == Some(true)
     }

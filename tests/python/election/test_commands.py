@@ -36,7 +36,7 @@ def test_a_command_is_gone_before_the_next_begins() -> None:
                 old_name, name = name, acts(name)
                 if fault == signal.SIGSTOP:
                     old.process.send_signal(signal.SIGCONT)
-                    old.says("leads no more")
+                    old.says("lost leadership")
                 else:
                     assert old.process.wait(SOON) == (0 if fault == signal.SIGTERM else -fault), old.output()
                     members[old_name] = store.start(*elect(store), "--ttl", "2s", "--", "sh", "-c", STUBBORN, old_name)

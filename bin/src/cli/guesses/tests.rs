@@ -44,6 +44,10 @@ fn habits_from_other_tools_lead_to_the_right_command() {
         ("job list -json", "`-o json`"),
         ("job apply -watch web.toml", "`--watch`"),
         ("job list -address=http://x:1", "`--endpoints`"),
+        ("job plan -diff web.toml", "unexpected argument '-diff'"),
+        ("job plan -diff web.toml", "always prints the differences"),
+        ("job delete -yes web", "does not ask"),
+        ("member list -wjson", "`-o json`"),
         ("agent -dev", "`quorate dev`"),
         // kubectl
         ("apply -f web.yaml", "`quorate job apply`"),
@@ -100,11 +104,27 @@ fn similar_letters_alone_suggest_nothing() {
         ("user create ann", "grant"),
         ("volume", "tip: a similar"),
         ("job list --selector a=b", "tip: a similar"),
+        ("job check -deep web.toml", "--watch"),
+        ("job list -short", "--endpoints"),
+        ("job show -verbose web", "-- -v"),
+        ("kv get a --keys-only", "--key <FILE>"),
+        ("kv get a --consistency=s", "--count"),
         ("job show web --json", "-- --json"),
     ] {
         let (_, error) = rejected(&mut root, line);
         assert!(!error.contains(unwanted), "`{line}` suggests {unwanted}:\n{error}");
     }
+}
+
+#[test]
+fn the_usage_line_names_the_whole_command_after_a_suggestion_is_dropped() {
+    let arguments = ["kv", "get", "a", "--keys-only"].map(str::to_owned);
+    let line = ["quorate"].into_iter().chain(arguments.iter().map(String::as_str));
+    let mut error = definition().try_get_matches_from(line).unwrap_err();
+
+    improve(&mut error, &definition(), &arguments);
+    let text = error.render().to_string();
+    assert!(text.contains("Usage: quorate kv get [OPTIONS] <KEY>"), "{text}");
 }
 
 /// Each command line that a pattern matches.

@@ -104,8 +104,9 @@ pub(crate) struct Files {
 
 impl Files {
     fn read(self) -> Result<Vec<JobFile>, Failure> {
-        let files = folders::job_files(&[self.flagged, self.paths].concat(), |_| false)?;
+        let files = folders::job_files(&[&self.flagged[..], &self.paths].concat(), |_| false)?;
         file::read(&files)
+            .map_err(|failure| mistakes::explain_flag(failure, &self.flagged))
             .map_err(|failure| mistakes::explain_format(failure, files.iter().map(PathBuf::as_path)))
     }
 }

@@ -5,7 +5,7 @@ use crate::{
     failure::{Failure, Kind},
     output,
 };
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// The extensions of job files.
 pub(super) const EXTENSIONS: [&str; 4] = ["toml", "yaml", "yml", "json"];
@@ -27,6 +27,7 @@ pub(super) const FOREIGN_KEYS: &[ForeignKey] = &[
     ("", "env|envs|env_vars|vars|variables", "use `environment`"),
     ("", "env_file|env_from", "use `environment` for values, and `secrets` for values from keys or files"),
     ("", "workdir|working_dir|working_directory|cwd|dir", "use `directory`"),
+    ("", "user|run_as_user", "a job cannot choose its Unix user; see the --task-users flag of the executor"),
     ("", "driver|container", "set `image` to run a container, or only `command` to run a process"),
     ("", "image_pull_policy|pull_policy|force_pull", "use `pull`"),
     ("", "shm_size", "use `shared_memory`"),
@@ -42,6 +43,7 @@ pub(super) const FOREIGN_KEYS: &[ForeignKey] = &[
     ("", "priority_class_name", "use `priority`"),
     ("", "constraint|constraints|node_selector|datacenters|region|node_pool", "use `placement.required`"),
     ("", "affinity|affinities", "use `placement.preferred`, or `placement.apart` for anti-affinity"),
+    ("", "tolerations", "executors have no taints; `placement.required` selects executors by their labels"),
     ("", "spread|topology_spread_constraints", "use `placement.spread`"),
     ("", "labels|annotations|meta", "jobs have no labels; `placement.required` selects executors by their labels"),
     ("", "network|networks|expose|container_port|host_port", "use `ports`"),
@@ -74,7 +76,8 @@ pub(super) const FOREIGN_KEYS: &[ForeignKey] = &[
     ("retry", "delay", "use `retry.backoff`"),
     ("retry", "max_delay", "use `retry.backoff_max`"),
     ("update", "max_parallel|max_unavailable|parallelism", "use `update.parallel`"),
-    ("update", "canary|auto_promote|max_surge", "set `update.order` to start-first"),
+    ("update", "max_surge", "set `update.order` to start-first"),
+    ("update", "canary|auto_promote", "there are no canaries to promote; set `update.order` to start-first to start each new task before the old one stops"),
     ("update", "min_healthy_time|min_ready_seconds|monitor|delay|stagger", "use `update.healthy_for`"),
     ("update", "healthy_deadline|progress_deadline", "use `update.deadline`"),
     ("update", "auto_revert|failure_action", "use `update.on_failure`; rollback is the default"),
@@ -113,7 +116,37 @@ pub(super) fn explain_id(failure: Failure, ids: &[String]) -> Failure {
                 "this command takes a job ID, not a file; `quorate job apply {file}` creates or updates jobs from files"
             ))
         }
+        Some(id) if let Some(name) = without_kind(id) => {
+            failure.with_next(format!("give only the job's ID, as in `{}`", output::word(name.as_bytes())))
+        }
         Some(_) => failure.with_next("`quorate job list` shows the IDs of all jobs"),
+        None => failure,
+    }
+}
+
+/// The name in kubectl's `KIND/NAME`, if the kind corresponds to a job.
+fn without_kind(id: &str) -> Option<&str> {
+    const KINDS: [&str; 7] =
+        ["job", "cronjob", "deployment", "deploy", "daemonset", "statefulset", "service"];
+
+    id.split_once('/').filter(|(kind, _)| KINDS.contains(kind)).map(|(_, name)| name)
+}
+
+/// Adds advice to a failure to read files, if a value of `-f` is the rest of a long flag with one dash, as Nomad writes it.
+pub(super) fn explain_flag(failure: Failure, flagged: &[PathBuf]) -> Failure {
+    let advice = flagged.iter().filter(|path| !path.exists()).find_map(|path| {
+        let rest = path.to_str()?;
+        let instead = match rest.split('=').next()? {
+            "orce" => "long flags have two dashes, as in `quorate job apply --force`",
+            "ile" | "ilename" => "long flags have two dashes: `--file`",
+            "ormat" => "use `-o json` for machine-readable output",
+            _ => return None,
+        };
+        Some(format!("`-f{rest}` is read as `-f {rest}`; {instead}"))
+    });
+
+    match advice {
+        Some(advice) => failure.with_next(advice),
         None => failure,
     }
 }
@@ -126,4 +159,27 @@ pub(super) fn explain_format<'a>(failure: Failure, mut files: impl Iterator<Item
     failure.with_next(
         "job files are TOML, YAML or JSON, not HCL; docs/reference/terms.md lists the equivalent keys",
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_flag_that_is_read_as_a_file_is_explained() {
+        let next = |file: &str| explain_flag(Failure::usage("unreadable"), &[file.into()]).next;
+
+        for (file, wanted) in [("orce", "--force"), ("ile=web.toml", "--file"), ("ormat", "-o json")] {
+            assert!(next(file).is_some_and(|next| next.contains(wanted)), "{file}");
+        }
+        assert_eq!(next("web.toml"), None);
+    }
+
+    #[test]
+    fn an_id_with_a_kind_leads_to_the_id() {
+        let next = |id: &str| explain_id(Failure::usage(format!("`{id}` is invalid")), &[id.to_owned()]).next;
+
+        assert!(next("deployment/web").is_some_and(|next| next.contains("`web`")));
+        assert!(next("a/b").is_some_and(|next| next.contains("`quorate job list`")));
+    }
 }

@@ -354,7 +354,7 @@ fn checked_id(id: String) -> Result<String, Failure> {
         return Ok(id);
     }
     let form = "1 to 63 letters, digits, `_`, `-` and `.`, with a letter, a digit or `_` at both ends";
-    Err(Failure::usage(format!("`{id}` is no job id: it must have {form}")))
+    Err(Failure::usage(format!("`{id}` is not a valid job ID: it must have {form}")))
 }
 
 impl SubmitArgs {

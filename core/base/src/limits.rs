@@ -140,14 +140,15 @@ pub const HEARTBEAT_REPORTS: usize = 2 * EXECUTOR_SLOTS as usize;
 pub const HEARTBEAT_SPECIFICATIONS: usize = 64;
 /// Time after which a drain stops an executor's remaining tasks, in milliseconds: (maximum, default).
 pub const DRAIN_DEADLINE_MS: (u64, u64) = (2_592_000_000, 3_600_000);
-/// Number of offline executors whose drain or removal is remembered. The executor that registered first is
-/// forgotten first.
+/// Number of offline executors whose drain or removal is remembered. Beyond this number, the cluster forgets
+/// the executor with the earliest registration.
 pub const DRAINED_EXECUTORS: usize = 1_024;
 /// Number of lost executors that are listed. The oldest entry is discarded first.
 pub const LOST_EXECUTORS: usize = 256;
 /// How long a lost executor stays listed, in milliseconds.
 pub const LOST_LISTED_MS: u64 = 86_400_000;
-/// Number of logouts tracked per user. Beyond this number, all of the user's older tokens are revoked.
+/// Number of logouts tracked per user. Beyond this number, the oldest logged-out token is no longer tracked
+/// individually. Instead, that token and all of the user's older tokens are revoked.
 pub const ENDED_LOGINS: usize = 64;
 /// How long no task is placed on an executor that could not start one, in milliseconds: the first time, and the maximum; it
 /// doubles each time.
@@ -159,10 +160,10 @@ pub const PARKED_MS: u64 = 10_000;
 
 /// Maximum number of jobs, including jobs that have ended.
 pub const JOBS: usize = 100_000;
-/// Number of jobs above which ended jobs are deleted automatically, oldest first. Steps and job workers are
-/// deleted only with their parent.
+/// Threshold for the total number of jobs. Above it, jobs that have ended are deleted automatically, oldest
+/// first. Steps and job workers are deleted only with their parent.
 pub const JOBS_KEPT: usize = 50_000;
-/// Number of tasks above which ended jobs are deleted automatically.
+/// Threshold for the total number of tasks. Above it, jobs that have ended are deleted automatically.
 pub const TASKS_KEPT: usize = 1_000_000;
 /// Ended jobs that one entry deletes, with all their tasks; the next entry deletes the others.
 pub const FORGOTTEN_JOBS: usize = 64;
@@ -225,8 +226,8 @@ pub const PATH_BYTES: usize = 4 * 1024;
 pub const EXECUTOR_NAME_CHARACTERS: usize = 63;
 /// TTL of a client session, in milliseconds: (minimum, maximum, default).
 pub const SESSION_TTL_MS: (u64, u64, u64) = (1_000, 3_600_000, 60_000);
-/// Time after which a job's cancellation is forced, in milliseconds: (maximum, default). A long stop timeout
-/// raises the default.
+/// Time after which a job's cancellation is forced, in milliseconds: (maximum, default). The default rises to
+/// the job's stop timeout plus 5 seconds if that sum is longer.
 pub const CANCEL_TIMEOUT_MS: (u64, u64) = (3_600_000, 10_000);
 /// How much longer than a job's stop timeout a cancel waits by default: the time to tell its executors, and to hear from them.
 pub const CANCEL_MARGIN_MS: u64 = 5_000;
@@ -257,8 +258,8 @@ pub const JOB_ID_TRIES: u64 = 100;
 pub const JOBS_SCANNED: usize = 10_000;
 /// Number of ended attempts whose output an executor retains.
 pub const OUTPUT_ATTEMPTS: usize = 1_000;
-/// Total output that an executor retains, in bytes. The output of the attempt that ended first is discarded
-/// first.
+/// Total output that an executor retains, in bytes. Beyond this size, output is discarded in the order in
+/// which the attempts ended.
 pub const OUTPUT_TOTAL_BYTES: usize = 256 * 1024 * 1024;
 /// One chunk of an attempt's output, in bytes.
 pub const OUTPUT_CHUNK_BYTES: usize = 64 * 1024;
@@ -311,7 +312,7 @@ pub const DIMENSION: u32 = 32_768;
 pub const STRING_BYTES: u32 = 65_535;
 /// Number of channels in a collection: (maximum, default).
 pub const CHANNELS: (u32, u32) = (256, 1);
-/// Size of a full segment, in bytes: (minimum, maximum, default).
+/// Size at which a segment is full, in bytes: (minimum, maximum, default).
 pub const SEGMENT_BYTES: (u64, u64, u64) = (64 * 1024, 16 * 1024 * 1024 * 1024, 512 * 1024 * 1024);
 /// Maximum number of partitions in a collection, excluding the default partition.
 pub const PARTITIONS_OF_ONE: usize = 4_096;
@@ -319,7 +320,7 @@ pub const PARTITIONS_OF_ONE: usize = 4_096;
 pub const COLLECTIONS: usize = 200_000;
 /// Maximum number of segments across all collections.
 pub const SEGMENTS: usize = 4_000_000;
-/// Maximum number of demands in one `Segments.Assign` request.
+/// Maximum number of demands (requests to reserve space for rows) in one `Segments.Assign` request.
 pub const DEMANDS: usize = 50;
 /// Maximum number of segments across which the rows of one demand are spread.
 pub const DEMANDED_SEGMENTS: u64 = 16;
@@ -414,8 +415,9 @@ pub const TIMESTAMP_WINDOW_MS: u64 = 3_000;
 /// How far a new leader writes the bound ahead of timestamps that are ahead of its clock already, in milliseconds.
 pub const TIMESTAMP_WINDOW_LEAST_MS: u64 = 250;
 
-/// Configurable limit on the operations in one transaction: (maximum, default). The maximum also applies to
-/// the total of all nested operations, each weighted by its depth.
+/// Configurable limit on the operations in one transaction: (maximum, default). The maximum also limits the
+/// total across nested transactions. In this total, a top-level operation counts once, an operation nested
+/// one level deep counts twice, and so on.
 pub const TXN_OPERATIONS: (u32, u32) = (16_384, 128);
 /// Maximum nesting depth of transactions.
 ///
@@ -425,12 +427,14 @@ pub const TXN_DEPTH: usize = 16;
 pub const REPLY_KEYS: usize = 1_024;
 /// The bytes that the node's loop reads for one answer. A larger answer is read beside the loop, in pages of this size.
 pub const REPLY_KEY_BYTES: usize = 128 * 1024;
-/// Maximum total size of the existing values that one transaction compares or preserves, in bytes.
+/// Maximum total size of the existing values that one transaction compares, or keeps through a put with
+/// `ignore_value`, in bytes.
 ///
 /// They are all in memory while the transaction is applied.
 pub const COMPARED_VALUE_BYTES: usize = 256 * 1024 * 1024;
-/// Maximum size of the values loaded from disk at once for one response, in bytes. This limits ranges sorted
-/// by value, ranges in a transaction, and the events of one revision. Plain ranges can be larger.
+/// Maximum size of the values loaded from disk at once for one response, in bytes. The limit applies to range
+/// reads that are sorted by value or are part of a transaction, and to the watch events of one revision.
+/// Other range reads can be larger.
 pub const COLD_ANSWER_BYTES: usize = 1024 * 1024 * 1024;
 /// Answers of one node that wait for values from files.
 pub const COLD_ANSWERS: usize = 8_192;

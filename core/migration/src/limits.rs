@@ -4,8 +4,8 @@
 pub const LANES: (u32, u32) = (32, 4);
 /// Number of source transactions batched into one target transaction: (maximum, default).
 pub const BATCH_TRANSACTIONS: (u32, u32) = (10_000, 1_000);
-/// Size of one chunk of SQL during a full load, in bytes: (maximum, default). The last row of a chunk may
-/// take it over this size.
+/// Size of one chunk of SQL during a full load, in bytes: (maximum, default). A chunk can exceed this size
+/// because of its last row.
 pub const CHUNK_BYTES: (u32, u32) = (16 * 1024 * 1024, 1024 * 1024);
 /// How often a chunk or a batch is written before a deadlock ends the run.
 pub const CHUNK_TRIES: u32 = 10;

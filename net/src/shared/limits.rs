@@ -157,7 +157,8 @@ pub const BACKUP_STALL: Duration = Duration::from_secs(30);
 
 /// How long connecting to an executor, and a call to it, may take.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(1);
-/// Maximum number of connections to one port. The limit is lower if the process may open only few files.
+/// Maximum number of connections to one port. A low open-file limit (`ulimit -n`) reduces this number: a
+/// master reserves 512 file descriptors for itself, and each of its two ports gets half of the rest.
 pub const CONNECTIONS: usize = 16 * 1024;
 /// The least number of connections to one port, however few open files the system allows.
 pub const CONNECTIONS_MIN: usize = 16;
@@ -175,8 +176,8 @@ pub const DRAIN_QUIET: Duration = Duration::from_millis(50);
 pub const SERVER_DRAIN: Duration = Duration::from_millis(500);
 /// The largest batch that the client port decodes, in bytes: room for a request over its limit, so that the refusal can name that limit.
 pub const STREAM_DECODE_BYTES: usize = DECODE_BYTES + STREAM_BATCH_BYTES;
-/// Maximum number of requests on one batching stream that are in progress or have an unread response. Further
-/// requests wait.
+/// Maximum number of outstanding requests on one batching stream. A request is outstanding until the client
+/// has read its response. Further requests wait.
 pub const STREAM_REQUESTS: usize = 1024;
 
 /// The pause after a connection could not be accepted.
@@ -219,7 +220,7 @@ pub const ANNOUNCE_RETRY: Duration = Duration::from_millis(100);
 pub const GATEWAY_REQUEST_BYTES: usize = 2 * ETCD_MESSAGE_BYTES;
 /// Time within which the first message of a JSON request must arrive.
 pub const GATEWAY_STALL: Duration = Duration::from_secs(30);
-/// Maximum size of a key range that is read as JSON, measured in its protobuf encoding.
+/// Maximum size of the response to a range read over JSON, measured in the response's protobuf encoding.
 ///
 /// Unlike over gRPC, the whole range is held in memory.
 pub const GATEWAY_REPLY_BYTES: usize = 64 * 1024 * 1024;
@@ -305,13 +306,14 @@ pub const CONTAINER_LOOK: Duration = Duration::from_millis(100);
 /// Containers that an executor creates at the same time.
 pub const CONTAINER_CREATIONS: usize = 4;
 /// Maximum number of health check commands running in one container, including commands that have timed out.
-/// Further checks fail.
+/// While this many commands are running, new health checks fail.
 pub const CONTAINER_CHECKS: usize = 4;
 /// How often an executor tries to remove a dead container. After that, the container stays until the executor's next start.
 pub const CONTAINER_REMOVALS: u32 = 30;
-/// Maximum size of a file that is read or written through the broker, in bytes.
+/// Maximum size of a file that is read or written through the broker, in bytes. The broker is the API that an
+/// executor serves to JobMasters and job workers.
 pub const RESOURCE_FILE_BYTES: usize = 64 * 1024 * 1024;
-/// Maximum number of files in a resource that the broker can list.
+/// Maximum number of files that the broker can list in one file resource.
 pub const RESOURCE_FILES: usize = 100_000;
 /// The timeout of one try of a request to an object store. Also, no retry begins later than this after the first try.
 pub const OBJECT_TIMEOUT: Duration = Duration::from_secs(120);
@@ -359,7 +361,8 @@ pub(crate) const DNS_ANSWER_BYTES: u16 = 4_096;
 #[cfg(not(madsim))]
 pub(crate) const DNS_NAME_PARTS: usize = 256;
 
-/// Maximum number of services that have their own series in the metrics. The least healthy services come first.
+/// Maximum number of services that have their own series in the metrics. If there are more services, the
+/// least healthy services are chosen.
 pub(crate) const METRIC_SERVICES: usize = 1_000;
 /// How long the metrics wait for the state that has the services.
 pub(crate) const METRICS_STATE_WAIT: Duration = Duration::from_millis(500);

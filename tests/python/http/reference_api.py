@@ -54,6 +54,9 @@ curl -d '{"count": 1}' http://127.0.0.1:7701/v1/timestamps/allocate
 * A `request_id` field makes a write [safe to retry](http.md#idempotent-retries).
 * A field whose name ends in `_ms` is in milliseconds.
 * *Cluster time* is a monotonic clock that the leader advances. It is not Unix time.
+* An *attempt* is one execution of a task on an executor. A task gets a new attempt each time it is placed.
+* A *participant* is a proxy, writer or query node of a vector database. A *time tick* is a timestamp that shows how far
+  a proxy has written rows, or how far a writer has read them.
 * At most one field of each `oneof` group can be set.
 * [`RefusalCode`](#v1refusalcode) lists the reasons for rejecting a request, with their gRPC status codes. The
   details of the gRPC status contain a [`Refusal`](#v1refusal) with this reason.

@@ -27,8 +27,9 @@ TIMES = [(86_400_000, "day"), (3_600_000, "hour"), (60_000, "minute"), (1_000, "
 INTRODUCTION = """
 # Limits
 
-This page lists the limits that clients and operators can reach. They are built into the binary, unless the description
-says otherwise. Where a row has a default and a maximum, you can choose the value in a request, job file or flag.
+This page lists the limits that clients and operators can reach. A limit is built into the binary, unless its
+description says otherwise. Where a row has a default and a maximum, you can choose the value in a request, job file or
+flag.
 
 Some error messages name a limit by its constant, which is in the last column. For the limits that you can set, see
 [Settings](settings.md) and [per-user rate limits](../operations/security.md#limits).

@@ -36,7 +36,8 @@ set up Prometheus, and which metrics to watch first.
 * Histograms have `_bucket`, `_sum` and `_count` series. Their buckets range from 0.25 ms to about 8 s.
 * Every master reports the metrics that describe the whole cluster, such as `quorate_jobs`. Aggregate them with `max`,
   not with `sum`. For a metric that is marked "leader only", followers report 0 or no series.
-* A metric with labels has series only for objects that exist. For example, the certificate metrics require TLS.
+* A metric with labels has series only for objects that exist. For example, the certificate metrics appear only if
+  TLS is enabled.
 * The `To`, `From` and `Remote` labels hold a member id in hexadecimal, as in etcd. The `node` label is decimal.
 """
 

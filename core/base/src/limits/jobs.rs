@@ -2,8 +2,8 @@
 
 /// Maximum size of a job specification, including its files and configuration, in bytes.
 pub const SPECIFICATION_BYTES: usize = 384 * 1024;
-/// Maximum total size of the specifications of a job's runs, steps or job workers, in bytes. Each holds a
-/// copy of the job's specification.
+/// Maximum total size of the specifications of a job's runs, steps or job workers, in bytes. Every run, step
+/// and job worker holds its own copy of the job's specification.
 pub const FAMILY_BYTES: usize = 64 * 1024 * 1024;
 /// Maximum length of a list in a job, such as its constraints, files, steps or dependencies.
 pub const OPTION_ITEMS: usize = 100;
@@ -33,7 +33,7 @@ pub const IMAGE_BYTES: usize = 512;
 pub const CHOSEN_PORTS: core::ops::Range<u32> = 20_000..32_000;
 /// Number of old versions that a job retains, in addition to versions that are still running.
 pub const JOB_VERSIONS: usize = 10;
-/// Maximum number of jobs that wait for the same job.
+/// Maximum number of jobs that can depend on any one job.
 pub const DEPENDENTS: usize = 10_000;
 /// Number of events that a job retains.
 pub const JOB_EVENTS: usize = 64;

@@ -44,7 +44,7 @@ fn consensus(page: &mut Page, node: &NodeHandle) {
     page.counter("etcd_server_leader_changes_seen", "Number of leader changes that this master has seen", standing.leaders);
     page.gauge("etcd_server_proposals_committed_total", "Index of the last committed log entry", gauges.committed);
     page.gauge("etcd_server_proposals_applied_total", "Index of the last applied log entry", *view.applied.borrow());
-    page.gauge("etcd_server_proposals_pending", "Number of writes that this master has proposed and not yet responded to", gauges.pending);
+    page.gauge("etcd_server_proposals_pending", "Number of writes proposed by this master that are still awaiting a response", gauges.pending);
     page.gauge("quorate_serving", "0 if this master has stopped serving because it was removed or its state is invalid, otherwise 1", !standing.serves_nothing);
     page.gauge("quorate_term", "Current Raft term", standing.term);
     page.gauge("quorate_voters", "Number of voting members", gauges.voters);
@@ -54,7 +54,7 @@ fn consensus(page: &mut Page, node: &NodeHandle) {
     page.gauge("quorate_migration_errors", "Number of subtasks and relays paused by an error (leader only)", gauges.migration.errors);
     page.gauges("quorate_tick_lag_seconds", "Lag of the proxies' and writers' time ticks (leader only)", "of", TickGauges::OF.into_iter().zip(gauges.ticks.lag_seconds));
     page.gauge("quorate_segments_lacking", "Number of segments with too few replicas on query nodes", gauges.unsettled_segments.0 as u64);
-    page.gauge("quorate_segments_unserved", "Number of segments in loaded collections that no node serves", gauges.unserved_segments);
+    page.gauge("quorate_segments_unserved", "Number of segments that belong to a loaded collection but are not served by any node", gauges.unserved_segments);
     page.gauge("quorate_segments_garbage", "Number of obsolete segments whose files can be deleted", gauges.unsettled_segments.1 as u64);
     page.gauge("quorate_schedules_failing", "Number of scheduled jobs with a failed or skipped run since their last successful run", gauges.failing_schedules);
     page.gauge("quorate_log_bytes", "Size of the Raft log that this master retains", gauges.log_bytes);
@@ -108,7 +108,7 @@ fn keys(page: &mut Page, node: &NodeHandle, state: &Stats) {
 #[rustfmt::skip]
 pub(super) fn services(page: &mut Page, all: &[v2::ServiceHealth]) {
     let count = |health| all.iter().filter(|it| it.health as usize == health).count() as u64;
-    page.gauges("quorate_services", "Number of services that should be running", "health", each::<v2::Health>(count));
+    page.gauges("quorate_services", "Number of services in each health state, counting only services that should be running", "health", each::<v2::Health>(count));
 
     let mut named = Vec::from_iter(all);
     named.sort_by_key(|it| -it.health);

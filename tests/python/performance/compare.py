@@ -27,7 +27,7 @@ from slow_disk import with_slow_syncs
 Figures = dict[str, float]
 Measure = Callable[[pathlib.Path], Figures]
 
-AT_LEADER = "puts, 256 clients at the leader"
+AT_LEADER = "puts, 256 clients connected to the leader"
 LOADS = {
     "puts, 1 client": "put --clients 1",
     "puts, 64 clients": "put --clients 64",

@@ -28,6 +28,9 @@ SECONDS = 5
 PROBE_PAUSE_SECONDS = 0.002
 CGROUPS = pathlib.Path("/sys/fs/cgroup")
 
+# The cells of one column, by the names of their rows.
+Column = dict[str, str]
+
 
 @contextlib.contextmanager
 def memory_cap(cap_bytes: int) -> Iterator[pathlib.Path]:
@@ -75,7 +78,7 @@ class CappedCluster(EtcdCluster):
         return sizes / MIB
 
 
-def with_reads(member: Member, work: Callable[[], str]) -> str:
+def with_reads(member: Member, work: Callable[[], Column]) -> tuple[Column, str]:
     """Does the work while one client reads one key again and again. Returns its result, and the longest wait."""
     longest = 0.0
     with ThreadPoolExecutor(1) as beside:
@@ -85,7 +88,7 @@ def with_reads(member: Member, work: Callable[[], str]) -> str:
             member.call("kv/range", key=b64("bench/00000000"))
             longest = max(longest, time.monotonic() - asked)
             time.sleep(PROBE_PAUSE_SECONDS)
-    return f"{working.result()}; {longest * 1000:,.0f} ms"
+    return working.result(), f"{longest * 1000:,.0f} ms"
 
 
 def timed(work: Callable[[], object]) -> str:
@@ -94,17 +97,21 @@ def timed(work: Callable[[], object]) -> str:
     return f"{time.monotonic() - begun:,.1f} s"
 
 
-def measure(cluster: CappedCluster, keys: int) -> dict[str, str]:
+def measure(cluster: CappedCluster, keys: int) -> tuple[Column, Column]:
+    """Returns the results, and the highest latency of a read during each step."""
     member = cluster.members[0]
 
-    def rate(load: str) -> str:
+    def rate(load: str) -> Column:
         report = bench(cluster, f"{load} --value-size {VALUE_BYTES} --duration {SECONDS}s")
-        return f"{report['per_second']:,.0f} per second"
+        return {"{step}, per second": f"{report['per_second']:,.0f}"}
 
-    def load_all() -> str:
+    def load_all() -> Column:
         report = fill(cluster, keys, VALUE_BYTES)
         written = counter(member, "io", "write_bytes") / keys
-        return f"{report['per_second']:,.0f} per second, {written:,.0f} bytes written per put"
+        return {
+            "{step}, per second": f"{report['per_second']:,.0f}",
+            "bytes written to disk per put": f"{written:,.0f}",
+        }
 
     def compact() -> None:
         revision = member.call("kv/range", key=b64("k"))["header"]["revision"]
@@ -112,7 +119,7 @@ def measure(cluster: CappedCluster, keys: int) -> dict[str, str]:
         status, text = member.request("/v3/kv/compaction", request, PATIENCE_SECONDS)
         assert status == 200, text
 
-    def replace_and_compact() -> str:
+    def replace_and_compact() -> Column:
         # So many random puts replace more than half of the values, which makes every file due for a rewrite.
         bench(cluster, f"put --clients 256 --key-space {keys} --count {keys} --value-size {VALUE_BYTES}")
         before = cluster.disk_mib()
@@ -123,35 +130,50 @@ def measure(cluster: CappedCluster, keys: int) -> dict[str, str]:
             wait_until("space", lambda: cluster.disk_mib() < 1.4 * data_mib + 256 or time.sleep(1), PATIENCE_SECONDS)
 
         seconds = timed(give_back)
-        return f"{before:,.0f} to {cluster.disk_mib():,.0f} MiB in {seconds}"
+        return {
+            "disk usage before compaction": f"{before:,.0f} MiB",
+            "disk usage after compaction": f"{cluster.disk_mib():,.0f} MiB",
+            "compaction time": seconds,
+        }
 
-    steps: dict[str, Callable[[], str]] = {
+    steps: dict[str, Callable[[], Column]] = {
         "puts of new keys": load_all,
         "random reads of all keys": lambda: rate(f"get --clients 64 --key-space {keys}"),
         f"reads of {HOT_KEYS:,} hot keys": lambda: rate(f"get --clients 64 --key-space {HOT_KEYS}"),
         "lists of 500 keys": lambda: rate(f"list --clients 4 --key-space {keys}"),
-        "disk usage when compacting after random overwrites": replace_and_compact,
+        "random overwrites and compaction": replace_and_compact,
     }
-    figures = {name: with_reads(member, step) for name, step in steps.items()}
+    figures: Column = {}
+    latencies: Column = {}
+    for name, step in steps.items():
+        results, latencies[name] = with_reads(member, step)
+        figures |= {row.format(step=name): cell for row, cell in results.items()}
 
     figures["peak memory"] = f"{memory_mib(member, 'VmHWM'):,.0f} MiB"
     figures["restart after `kill -9`"] = timed(lambda: restart(cluster, member))
     figures["memory after restart"] = f"{memory_mib(member):,.0f} MiB"
-    return figures
+    return figures, latencies
+
+
+def print_table(corner: str, columns: dict[str, Column]) -> None:
+    print(f"\n| {corner} | {' | '.join(columns)} |")
+    print("|---" * (1 + len(columns)) + "|")
+    for name in next(iter(columns.values())):
+        print(f"| {name} | {' | '.join(column[name] for column in columns.values())} |", flush=True)
 
 
 def print_large(gigabytes: list[float]) -> None:
-    columns = {}
+    figures: dict[str, Column] = {}
+    latencies: dict[str, Column] = {}
     for size in gigabytes:
         data_bytes = int(size * 10**9)
         cap_bytes = max(data_bytes // CAP_PARTS, LEAST_CAP_BYTES)
         with memory_cap(cap_bytes) as group, CappedCluster(group) as cluster:
-            columns[f"{size:g} GB in {cap_bytes / 10**9:g} GB"] = measure(cluster, data_bytes // VALUE_BYTES)
+            head = f"{size:g} GB of data, {cap_bytes / 10**9:g} GB of memory"
+            figures[head], latencies[head] = measure(cluster, data_bytes // VALUE_BYTES)
 
-    print(f"\n| the result; the longest wait of a read meanwhile | {' | '.join(columns)} |")
-    print("|---" * (1 + len(columns)) + "|")
-    for name in next(iter(columns.values())):
-        print(f"| {name} | {' | '.join(figures[name] for figures in columns.values())} |", flush=True)
+    print_table("", figures)
+    print_table("Highest read latency during", latencies)
 
 
 def take_over(cluster: CappedCluster, keys: int) -> list[str]:

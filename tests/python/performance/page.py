@@ -190,7 +190,7 @@ def tls_and_external_mode(rates: Rates) -> str:
         rate = rates.median(kind, load)
         return [name, f"`quorate bench {load}`", f"{rate:,.0f}", f"{100 * rate / rates.median('three', load):.0f} %"]
 
-    heads = ["Three masters", "Command", "Requests per second", "Relative to the first table"]
+    heads = ["Three masters", "Command", "Requests per second", "Relative to three masters in the table above"]
     rows = [row("with mutual TLS and a user", "tls", load) for load in WITH_TLS]
     rows += [row("in external mode", "external", load) for load in IN_EXTERNAL_MODE]
     return f"### TLS and external mode\n\n{table(heads, rows)}"

@@ -58,7 +58,7 @@ def print_simulations(rounds: int) -> None:
     stories = {
         "zone failure with 1,000 executors and 10,000 tasks": (1_000, 100, 100, "--lose=zone=a"),
         "zone failure with 10,000 executors and 100,000 tasks": (10_000, 1_000, 100, "--lose=zone=a"),
-        "1,000 seeds that lose two of 20 executors with 200 tasks, during a deploy": (20, 50, 4, *search),
+        "loss of two executors during a deploy, with 20 executors and 200 tasks (1,000 seeds)": (20, 50, 4, *search),
     }
 
     print("\n| `quorate simulate` | seconds |\n|---|---|")

@@ -13,7 +13,7 @@ const EXAMPLES: &str = "\
 A `space` alarm means that a master is low on disk space. If too few masters have enough space, the cluster rejects puts, \
 compare-and-set requests and new jobs. Reads and deletes still work, and running tasks continue.
 
-A `differs` alarm means that a master's state has diverged, and the master has stopped serving. Replace it with \
+A `differs` alarm means that a master's state has diverged from the state of the other masters. That master has stopped serving. Replace it with \
 `quorate member replace`.
 
 A `quota` alarm means that the keys and their history have reached the storage quota, which you set with `quorate kv limits`.

@@ -58,7 +58,7 @@ pub(super) enum CollectionCommand {
     /// Show a collection's row counts, segment counts by state, and load progress
     #[command(after_help = EXAMPLES)]
     Statistics(StatisticsArgs),
-    /// Load a collection's flushed segments on query nodes, or change the number of replicas
+    /// Load a collection's flushed (stored) segments on query nodes, or change the number of replicas
     #[command(after_help = EXAMPLES)]
     Load(LoadArgs),
     /// Unload a collection's segments from the query nodes

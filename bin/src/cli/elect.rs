@@ -27,7 +27,7 @@ const EXAMPLES: &str = "\
 The command receives the environment variables QUORATE_LEADER_KEY and QUORATE_LEADER_TOKEN. The token increases with each \
 leadership term, so you can use it as a fencing token. The command cannot read stdin.
 
-The command receives SIGTERM when leadership is about to be lost. It is killed with all its child processes before another \
+The command receives SIGTERM when leadership is about to be lost. The command and all its child processes are killed before another \
 candidate can become the leader, even if `quorate elect` itself is suspended. If this candidate is elected again, the command is \
 restarted. The candidate resigns when the command exits on its own, or when you press Ctrl-C.
 
@@ -54,7 +54,7 @@ pub(super) struct ElectArgs {
     /// Time to live of the leader's lease. If this process dies, another candidate can take over within this time
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = lease::parse_seconds)]
     ttl: i64,
-    /// How long before the lease expires the command receives SIGTERM. The maximum is half of --ttl [default: one fifth of --ttl]
+    /// Send SIGTERM to the command this long before the lease expires. The maximum is half of --ttl [default: one fifth of --ttl]
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     grace: Option<Duration>,
     /// After a crash and restart, take over without waiting for this candidate's old lease to expire. Safe only if no other

@@ -45,13 +45,13 @@ pub(super) enum ExecutorCommand {
     /// Show an executor's resources and tasks
     #[command(after_help = EXAMPLES)]
     Show {
-        /// Name or ID of the executor; write a numeric name as `name:7`
+        /// Name or ID of the executor; if the name is a number, such as 7, write it as `name:7`
         #[arg(value_name = "EXECUTOR")]
         executor: Wanted,
     },
     /// Move all tasks off an executor, and stop placing new tasks on it
     ///
-    /// Each service moves one task at a time, when another executor has capacity for it. Batch tasks are allowed to finish. At the
+    /// The tasks of each service are moved one at a time, as soon as another executor has capacity for the task. Batch tasks are allowed to finish. At the
     /// deadline, any remaining tasks are stopped and rescheduled. The drain stays in effect if the executor restarts.
     #[command(after_help = EXAMPLES)]
     Drain(DrainArgs),
@@ -67,7 +67,7 @@ pub(super) enum ExecutorCommand {
     /// The executor cannot register again until you run `quorate executor undrain`.
     #[command(after_help = EXAMPLES)]
     Remove {
-        /// Name or ID of the executor; write a numeric name as `name:7`
+        /// Name or ID of the executor; if the name is a number, such as 7, write it as `name:7`
         #[arg(value_name = "EXECUTOR")]
         executor: Wanted,
         /// Stop any tasks that are still on the executor after this time [default: 1h]
@@ -79,7 +79,7 @@ pub(super) enum ExecutorCommand {
 /// How an executor is drained.
 #[derive(Debug, Args)]
 pub(super) struct DrainArgs {
-    /// Name or ID of the executor; write a numeric name as `name:7`
+    /// Name or ID of the executor; if the name is a number, such as 7, write it as `name:7`
     #[arg(value_name = "EXECUTOR")]
     executor: Wanted,
     /// Only block new tasks, and leave the running tasks in place (cordon)

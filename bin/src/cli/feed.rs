@@ -15,7 +15,7 @@ use serde_json::Value;
 /// Where a watch begins and ends.
 #[derive(Debug, Args)]
 pub(super) struct WatchArgs {
-    /// Start after this position, or at the oldest retained event if it is 0. Each output line begins with its position [default:
+    /// Start after the event at this position; 0 starts at the oldest retained event. Each output line begins with the position of its event [default:
     /// only new events]
     #[arg(long, value_name = "POSITION")]
     after: Option<u64>,

@@ -37,7 +37,7 @@ pub(super) enum ImportCommand {
     /// Copy the keys, revisions, leases, users and roles of a running etcd cluster
     #[command(after_help = EXAMPLES)]
     Etcd(EtcdArgs),
-    /// Convert the configuration file of an su225/raft node, and print the equivalent Quorate settings
+    /// Read a node's configuration file from the su225/raft key-value store, and print the equivalent Quorate settings
     #[command(
         after_help = "Examples:\n  Convert the configuration of one node:\n    quorate import node node-1.json > quorate.toml"
     )]

@@ -21,12 +21,12 @@ Examples:
 #[derive(Debug, Subcommand)]
 #[command(after_help = EXAMPLES)]
 pub(super) enum JobTypeCommand {
-    /// Register a job type, or change its command for jobs that are applied later
+    /// Register a job type, or change its command. A change affects only jobs that you apply afterwards
     #[command(after_help = EXAMPLES)]
     Register {
         /// Name of the job type
         name: String,
-        /// The command that runs the JobMaster and the job workers, after `--`
+        /// The command, after `--`. It runs both the JobMaster, which coordinates a job, and the job workers, which do the work
         #[arg(last = true, required = true, value_name = "COMMAND")]
         argv: Vec<String>,
     },

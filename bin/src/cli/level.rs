@@ -16,11 +16,11 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 const EXAMPLES: &str = "\
-A cluster runs at the highest feature level that the binaries of all its masters support. Upgrade the masters one at a time, in any \
+The feature level is a number that determines which features and data formats a cluster uses. A cluster runs at the highest level that the binaries of all its masters support. Upgrade the masters one at a time, in any \
 order. The level rises automatically after the last master is upgraded. Until then, you can downgrade any master.
 
 Examples:
-  Show the cluster's level, and the levels that each master's binary supports and its data requires:
+  Show the level of the cluster and of each master's binary and data:
     quorate level show
   Hold the cluster at level 10 before an upgrade, so that you can still downgrade:
     quorate level hold 10
@@ -36,13 +36,13 @@ const POLL: Duration = Duration::from_millis(200);
 #[derive(Debug, Subcommand)]
 #[command(after_help = EXAMPLES)]
 pub(super) enum LevelCommand {
-    /// Show the cluster's feature level, and the levels that each master's binary supports and its data requires
+    /// Show the cluster's feature level. For each master, show which levels its binary supports and which level its data requires
     #[command(after_help = EXAMPLES)]
     Show,
     /// Limit the cluster to a feature level, and wait up to --timeout until every master's data is compatible with that level
     #[command(after_help = EXAMPLES)]
     Hold(Level),
-    /// Remove the hold, so that the level rises to the highest level that all masters support
+    /// Remove the limit that `level hold` set, so that the cluster moves to the highest level that all masters support
     #[command(after_help = EXAMPLES)]
     Release,
 }

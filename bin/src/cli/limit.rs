@@ -13,7 +13,7 @@ use quorate_proto::v1 as pb;
 use serde_json::{Value, json};
 
 const EXAMPLES: &str = "\
-A value of 0 means unlimited. Session and executor limits are cluster-wide, and each master enforces the other limits independently. \
+A value of 0 means unlimited. Session and executor limits apply to the whole cluster. All other limits apply to each master separately. \
 Users with the root role are subject only to connection limits and to limits set with user=NAME.
 
 Examples:
@@ -35,7 +35,7 @@ pub(super) enum LimitCommand {
     /// Set the specified limits, and leave the others unchanged
     #[command(after_help = EXAMPLES)]
     Set(SetArgs),
-    /// Remove limits. A user whose own limits are removed gets the default limits for all users
+    /// Remove limits. If you remove one user's limits, the default limits (scope `users`) apply to that user again
     #[command(after_help = EXAMPLES)]
     Clear {
         /// Scope of the limits: `users` for every user, `addresses` for every client IP address, or `user=NAME` for one user

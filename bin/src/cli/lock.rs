@@ -41,11 +41,9 @@ const LOOK_PERIOD: Duration = Duration::from_secs(10);
 const LAST_LOOK: Duration = Duration::from_secs(2);
 
 const EXAMPLES: &str = "\
-The command receives the environment variables QUORATE_LOCK_KEY and QUORATE_LOCK_REVISION. The revision increases with each \
-holder, so you can use it as a fencing token.
+The command receives the environment variables QUORATE_LOCK_KEY and QUORATE_LOCK_REVISION. The revision is higher for each new holder of the lock, so you can use it as a fencing token.
 
-The command receives SIGTERM when you press Ctrl-C, or when the lock is about to be lost. All of its processes are killed before \
-another client can acquire the lock, even if `quorate lock` itself is suspended. The command cannot read from the terminal.
+The command receives SIGTERM when you press Ctrl-C, or when the lock is about to be lost. All of the command's processes are killed before another client can acquire the lock, even if `quorate lock` itself is suspended. The command cannot read from the terminal.
 
 Examples:
   Run a migration on only one machine at a time:
@@ -75,8 +73,7 @@ pub(super) struct LockArgs {
     /// Fail if the lock is not acquired within this time. The minimum is 1s [default: wait indefinitely]
     #[arg(long, value_name = "DURATION", value_parser = parse_wait)]
     wait: Option<Duration>,
-    /// Time between SIGTERM and SIGKILL, for the command and any processes that it leaves behind. They are killed sooner if the
-    /// lock expires
+    /// Time between SIGTERM and SIGKILL when the command, or any process that it leaves behind, is stopped. SIGKILL is sent sooner if the lock expires
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = parse_duration, requires = "command")]
     grace: Duration,
     /// If the command fails, exit with its exit code instead of 1. If a signal kills the command, exit with 128 plus the signal

@@ -98,7 +98,7 @@ Exit codes:
   0  Success
   1  The cluster rejected the request, or the operation failed
   2  Usage error: a flag, an argument or an input file is invalid
-  3  No master responded in time; the error says if a change may have been applied
+  3  No master responded in time; the error says whether a change may have been applied
   4  `quorate task verify` could not determine whether the data matches";
 
 /// Quorate is a fault-tolerant cluster master for jobs, keys, locks and leader election.
@@ -261,7 +261,7 @@ enum Command {
     /// Join or observe an election that is compatible with `etcdctl elect`
     #[command(subcommand)]
     Election(lock::ElectionCommand),
-    /// Import data from etcd, or convert a su225/raft node's configuration
+    /// Import data from etcd, or convert a configuration file of the su225/raft store
     #[command(subcommand)]
     Import(import::ImportCommand),
     /// Create, load and drop collections
@@ -318,7 +318,7 @@ enum Command {
     /// List and clear alarms
     #[command(subcommand)]
     Alarm(alarm::AlarmCommand),
-    /// Show or hold the feature level, for upgrades and downgrades
+    /// Show or limit the cluster's feature level, for upgrades and downgrades
     #[command(subcommand)]
     Level(level::LevelCommand),
     /// Show the role, log position and alarms of each master

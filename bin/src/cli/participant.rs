@@ -18,8 +18,8 @@ use serde_json::{Value, json};
 use std::time::Duration;
 
 const EXAMPLES: &str = "\
-Proxies, writers and query nodes register themselves as participants. A tick is a watermark timestamp. All rows with a timestamp \
-below the proxies' tick have been written to the row log, and all rows below the writers' tick have been read from it.
+Proxies append rows to a row log, writers read that log and store the rows, and query nodes serve queries. All three register themselves as participants. A tick is a watermark timestamp. All rows with a timestamp \
+below the proxies' tick have been written to the row log, and all rows below the writers' tick have been read from that log.
 
 Examples:
   Show both ticks, and the participants that they are waiting for:
@@ -43,7 +43,7 @@ pub(super) enum ParticipantCommand {
         /// ID of the participant
         id: u64,
     },
-    /// Reject further ticks from a participant, so that it is removed when its lease expires
+    /// Reject further ticks from a participant, so that the participant is removed when its lease expires
     #[command(after_help = EXAMPLES)]
     Remove {
         /// ID of the participant
@@ -73,7 +73,7 @@ pub(super) enum TickCommand {
         /// Interval between the heartbeats of a proxy or writer, from 10ms to 1s. A new cluster uses 50ms
         #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
         interval: Option<Duration>,
-        /// How long a proxy may use a reservation in a segment, from 500ms to 1m. A new cluster uses 2s
+        /// How long a proxy may use the space that it has reserved in a segment, from 500ms to 1m. A new cluster uses 2s
         #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
         reservation: Option<Duration>,
     },

@@ -33,7 +33,7 @@ pub(super) enum ProjectCommand {
     Set {
         /// Name of the project
         name: String,
-        /// Maximum total slots, cpu, memory and named resources for the project's tasks, such as cpu=8,memory=16GiB. Pass "" to
+        /// Limits on the slots, cpu, memory and custom resources that the project's tasks may use in total, such as cpu=8,memory=16GiB. Pass "" to
         /// remove the quota
         #[arg(long, value_name = "LIST")]
         quota: Option<String>,

@@ -11,7 +11,7 @@ use quorate_proto::{message, v2};
 use serde_json::{Value, json};
 
 const EXAMPLES: &str = "\
-Query nodes register themselves. The masters assign the flushed segments of loaded collections to them.
+A query node is a process that loads segments into memory and serves queries. Query nodes register themselves. The masters then assign the flushed (stored) segments of each loaded collection to the query nodes.
 
 Examples:
   Show each query node's segments and memory usage:

@@ -35,7 +35,7 @@ Use this command only if a majority of the masters is permanently lost, or if a 
 restore quorum by repairing a master, do that instead: recovery permanently loses the writes that reached only the lost masters.
 
 Examples:
-  Inspect each surviving master, and choose the one whose last entry has the highest term, then the highest index:
+  Inspect each surviving master, and choose the one whose last entry has the highest term. If terms are equal, choose the highest index:
     quorate recover --data-dir ./master-1 --node 1 --dry-run
   Convert the chosen master to a single-member cluster:
     quorate recover --data-dir ./master-1 --node 1 --force-new-cluster
@@ -71,7 +71,7 @@ pub(super) struct RecoverArgs {
     /// As a last resort, recover from a master that is not a voter, or that was removed or replaced
     #[arg(long)]
     not_a_voter: bool,
-    /// Discard the keys whose values are corrupt, and the history of all keys. Use --dry-run to list the lost keys first
+    /// Discard the keys whose values are corrupt, and the history of all keys. Use --dry-run first to list the keys that would be lost
     #[arg(long)]
     accept_loss: bool,
     /// Drop the log entry at this index and all later entries. The old files are kept in a subdirectory

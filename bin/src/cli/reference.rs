@@ -128,7 +128,7 @@ fn description(argument: &Arg) -> String {
     // Some defaults and variables are not known to clap, and are written at the end of the help.
     let mut written = |label: &str| {
         let start = help.rfind(&format!(" [{label}: "))?;
-        let end = start + help[start..].find(']')?;
+        let end = start + closing_bracket(&help[start..])?;
         let value = help[start + label.len() + " [: ".len()..end].to_owned();
         help.replace_range(start..=end, "");
         Some(value)
@@ -161,18 +161,30 @@ fn description(argument: &Arg) -> String {
     text
 }
 
+/// The offset of the `]` that closes the first `[`. Brackets may nest, as in an IPv6 address.
+fn closing_bracket(text: &str) -> Option<usize> {
+    let mut depth = 0;
+    text.find(|letter: char| {
+        depth += i32::from(letter == '[') - i32::from(letter == ']');
+        letter == ']' && depth == 0
+    })
+}
+
 /// Converts the text after a command's options. Indented lines are examples, exit codes or other literal text.
 fn notes(text: &str) -> String {
     let lines = Vec::from_iter(text.lines());
     let mut converted = String::new();
 
-    for block in lines.chunk_by(|one, next| one.starts_with(' ') && next.starts_with(' ')) {
+    // A block is a paragraph, a run of indented lines, or one empty line.
+    for block in lines.chunk_by(|one, next| {
+        !one.is_empty() && !next.is_empty() && one.starts_with(' ') == next.starts_with(' ')
+    }) {
         let trimmed = || block.iter().map(|line| line.trim_start());
         let exit_codes =
             trimmed().map(|line| line.split_once("  ").filter(|(code, _)| code.parse::<u8>().is_ok()));
 
         if !block[0].starts_with(' ') {
-            converted.extend((!block[0].is_empty()).then(|| format!("\n{}\n", escaped(block[0]))));
+            converted.extend((!block[0].is_empty()).then(|| format!("\n{}\n", escaped(&block.join(" ")))));
         } else if let Some(rows) = exit_codes.collect::<Option<Vec<_>>>() {
             converted += "\n| Code | Meaning |\n|---|---|\n";
             for (code, meaning) in rows {

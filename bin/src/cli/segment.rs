@@ -21,7 +21,7 @@ use std::{collections::BTreeMap, time::Duration};
 #[derive(Debug, Subcommand)]
 #[command(after_help = EXAMPLES)]
 pub(super) enum SegmentCommand {
-    /// List segments and show how full they are. In the bar, `#` marks written rows and `+` marks reserved rows
+    /// List segments and show how full they are. In each segment's bar, `#` marks written rows and `+` marks space that is reserved for rows
     #[command(after_help = EXAMPLES)]
     List {
         /// List only the segments of this collection
@@ -33,7 +33,7 @@ pub(super) enum SegmentCommand {
         /// Name of the collection
         collection: String,
     },
-    /// Close a collection's segments to new reservations, so that they are flushed before they are full
+    /// Stop reserving space for new rows in a collection's segments, so that the segments are flushed (stored) before they are full
     #[command(after_help = EXAMPLES)]
     Seal {
         /// Name of the collection
@@ -60,7 +60,7 @@ pub(super) enum SegmentCommand {
     /// List the removed segments whose files are no longer in use and can be deleted
     #[command(after_help = EXAMPLES)]
     Garbage,
-    /// Remove segments from the garbage list after you have deleted their files
+    /// Remove segments from the list that `segment garbage` prints, after you have deleted their files
     #[command(after_help = EXAMPLES)]
     Forget {
         /// IDs of the segments

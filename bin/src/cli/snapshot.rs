@@ -110,7 +110,7 @@ pub(super) struct RestoreArgs {
     /// Data directory to create. It must be empty or not exist
     #[arg(long, value_name = "DIRECTORY")]
     data_dir: Option<String>,
-    /// Restore to this etcd cluster instead of a data directory, for a master in external mode
+    /// Restore to this etcd cluster instead of a data directory, for a master that stores its log in etcd (external mode)
     #[arg(long, value_name = "URL")]
     metastore: Option<String>,
     /// Increase the revision by this amount, to avoid reusing revisions that the old cluster issued after the snapshot

@@ -11,7 +11,7 @@ use quorate_proto::v1 as pb;
 use serde_json::{Value, json};
 
 const EXAMPLES: &str = "\
-Each timestamp is unique, and is higher than every timestamp that was issued before it was requested. The upper 46 bits are a Unix \
+Each timestamp is unique, and is higher than every timestamp that the cluster issued before your request. The upper 46 bits are a Unix \
 time in milliseconds, and the lower 18 bits are a counter.
 
 Examples:

@@ -47,7 +47,7 @@ pub(super) enum WalCommand {
     /// Check the log and snapshots for corruption and torn writes
     #[command(after_help = EXAMPLES)]
     Verify(Place),
-    /// Truncate a torn write at the end of the log. By default, a corrupt log is left unchanged
+    /// Remove a torn (partly completed) write from the end of the log. By default, a corrupt log is left unchanged
     #[command(after_help = EXAMPLES)]
     Repair(RepairArgs),
 }
@@ -81,12 +81,11 @@ pub(super) struct RepairArgs {
     /// Show what would be repaired, without changing anything
     #[arg(long)]
     dry_run: bool,
-    /// Truncate a corrupt log tail, or let a single-member cluster continue without its lost newest log segment. Acknowledged
+    /// Truncate the log if its end is corrupt, or let a single-member cluster continue after it has lost its newest log segment. Acknowledged
     /// writes may be lost
     #[arg(long)]
     accept_loss: bool,
-    /// Treat an unreadable log tail as a torn write, so that this master can vote without waiting for all other voters. If the
-    /// tail was corrupt, acknowledged writes may be lost
+    /// Treat unreadable data at the end of the log as a torn write, so that this master can vote without waiting for all other voters. If that data was in fact a completed write that became corrupt, acknowledged writes may be lost
     #[arg(long, conflicts_with = "accept_loss")]
     assume_torn: bool,
 }

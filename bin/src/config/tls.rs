@@ -21,7 +21,7 @@ pub(super) const KEYS: [Key; 5] = [
     Key { name: "tls.cert", flag: "tls-cert", variable: "QUORATE_TLS_CERT", value: "FILE", help: "Certificate of this process. All TLS files are reloaded when they change" },
     Key { name: "tls.key", flag: "tls-key", variable: "QUORATE_TLS_KEY", value: "FILE", help: "Private key for `tls.cert`" },
     Key { name: "tls.crl", flag: "tls-crl", variable: "QUORATE_TLS_CRL", value: "FILE", help: "File of certificate revocation lists (CRLs) [default: none]" },
-    Key { name: "tls.domain", flag: "tls-domain", variable: "QUORATE_TLS_DOMAIN", value: "NAME", help: "Domain that identifies the cluster's certificates. Master certificates must contain the DNS name master.NAME, and executor certificates executor.NAME [default: quorate]" },
+    Key { name: "tls.domain", flag: "tls-domain", variable: "QUORATE_TLS_DOMAIN", value: "NAME", help: "Domain that identifies the cluster's certificates. A master's certificate must contain the DNS name master.NAME, and an executor's certificate must contain executor.NAME [default: quorate]" },
 ];
 
 impl From<TlsError> for Failure {

@@ -92,9 +92,9 @@ pub(super) enum BenchCommand {
     KeepAlive(LoadArgs),
     /// Benchmark job submission, with jobs that are too large to be placed on an executor
     Submit(LoadArgs),
-    /// Benchmark timestamp allocation. Clients on the same connection share batched requests
+    /// Benchmark timestamp allocation. The requests of clients that share a connection are sent in batches
     Timestamp(LoadArgs),
-    /// Benchmark row reservations in the segments of a collection
+    /// Benchmark the requests that reserve space for new rows in the segments of a collection
     Assign(LoadArgs),
     /// Start three local masters, and measure how long writes are unavailable when the leader fails
     Failover(FailoverArgs),
@@ -184,7 +184,7 @@ pub(super) struct LoadArgs {
     /// Access the keys sequentially instead of randomly
     #[arg(long)]
     in_order: bool,
-    /// Use keys with this prefix, and keep them afterwards. Read benchmarks then expect the keys to exist already [default: a new
+    /// Use keys with this prefix, and keep them afterwards. With this flag, read benchmarks expect the keys to exist already [default: a new
     /// prefix]
     #[arg(long, value_name = "TEXT", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     prefix: Option<String>,

@@ -59,7 +59,7 @@ pub(super) enum ConfigCommand {
         #[arg(default_value = "/")]
         prefix: String,
     },
-    /// Set a value. Later loads preserve it, unless they use --overwrite
+    /// Set a value. A later `config load` keeps this value, unless you pass --overwrite
     #[command(after_help = EXAMPLES)]
     Set {
         /// Key to set

@@ -72,7 +72,7 @@ pub(crate) enum ApplyCommand {
         #[arg(long, value_name = "NUMBER")]
         to: Option<u32>,
     },
-    /// Stop an applied job's tasks, or suspend its schedule, until the job is resumed
+    /// Stop the tasks of a job that was created from a job file, or suspend its schedule, until you resume the job
     #[command(after_help = examples::PAUSE)]
     Pause(Named),
     /// Resume a paused job or a halted rolling update
@@ -87,7 +87,7 @@ pub(crate) enum ApplyCommand {
         #[arg(long = "set", value_name = "NAME=VALUE", value_parser = parse_pair)]
         parameters: Vec<(String, String)>,
     },
-    /// Restart a service's tasks a few at a time, which also rebalances their placement
+    /// Restart a service's tasks a few at a time, which also rebalances them across the executors
     #[command(after_help = examples::RESTART)]
     Restart(Watched),
 }

@@ -43,7 +43,7 @@ Examples:
     quorate job watch import";
 
 pub(super) const CANCEL: &str = "\
-A canceled job cannot be resumed. To stop an applied job temporarily, use `quorate job pause`.
+A canceled job cannot be resumed. If the job was created from a job file, you can stop it temporarily with `quorate job pause` instead.
 
 Examples:
   Cancel a job, and wait until it has ended:

@@ -22,13 +22,13 @@ const READS: usize = 16;
 pub(crate) struct LogsArgs {
     /// ID of the job
     pub(super) id: String,
-    /// Task number [default: 0, or all tasks for a system job or a job with runs, steps or workers]
+    /// Number of the task whose output to print. Without this flag, the command prints task 0. It prints all tasks instead for a system job, and for a job that has scheduled runs, steps or job workers
     #[arg(long, value_name = "NUMBER")]
     task: Option<u32>,
     /// Print the output of all tasks, and prefix each line with its task number
     #[arg(long, conflicts_with_all = ["task", "epoch"])]
     all: bool,
-    /// Select an attempt by its epoch, which `quorate job events` shows; 0 selects the latest attempt
+    /// Select one attempt (one start of the task) by its epoch, the number that `quorate job events` shows for it; 0 selects the latest attempt
     #[arg(long, value_name = "NUMBER", default_value_t = 0)]
     epoch: u64,
     /// Include earlier attempts, and prefix each line with its attempt's epoch

@@ -140,7 +140,7 @@ pub(super) struct SubmitArgs {
     /// Working directory of the tasks [default: a new directory for each attempt]
     #[arg(long, value_name = "PATH")]
     directory: Option<PathBuf>,
-    /// Fail the job when any task has failed this many times. The first attempt counts, even with the alias --retries: 1 means no retry, and 3 means two retries [default: 3 for a batch job, unlimited for a service]
+    /// Fail the job when any task has failed this many times. The first attempt counts, so 1 means no retry and 3 means two retries. The alias --retries counts in the same way [default: 3 for a batch job, unlimited for a service]
     #[arg(long, visible_alias = "retries", value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     max_failures: Option<u32>,
     /// Delay before the first retry; the delay doubles after each further failure, up to one minute

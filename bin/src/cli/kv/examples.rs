@@ -18,8 +18,7 @@ Examples:
     quorate kv put config/app - < app.toml";
 
 pub(super) const GET: &str = "\
-A single value is printed exactly as stored, except on a terminal, where binary data is escaped. If a single key does \
-not exist, the exit code is 1.
+When you read a single key, its value is printed exactly as stored, except that binary data is escaped on a terminal. If that key does not exist, the exit code is 1.
 
 Examples:
   Save a value to a file:

@@ -24,7 +24,7 @@ pub(crate) struct LimitsArgs {
     /// How much history to keep: a duration such as 1h, a number of revisions, `all` (until a client compacts it) or `default` (64MiB)
     #[arg(long, value_name = "AMOUNT")]
     history: Option<String>,
-    /// Maximum number of conditions in a transaction, and of operations in each branch
+    /// Maximum number of conditions in a transaction. The same limit applies to the operations in each of its two branches
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..=i64::from(TXN_OPERATIONS.0)))]
     txn_operations: Option<u32>,
 }

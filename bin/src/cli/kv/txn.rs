@@ -19,7 +19,7 @@ use std::ffi::OsString;
 /// Each option may be given several times. Reads come after the changes.
 #[derive(Debug, Args)]
 pub(crate) struct TxnArgs {
-    /// A condition. FIELD is value, version, create, mod or lease. TEST is `=`, `!=`, `'<'` or `'>'`. The numeric fields of a missing key are 0
+    /// A condition on a key. FIELD is value, version, create (the revision that created the key), mod (the revision that last changed it) or lease. TEST is `=`, `!=`, `'<'` or `'>'`. If the key does not exist, its numeric fields are 0
     #[arg(long = "if", num_args = 4, value_names = ["KEY", "FIELD", "TEST", "OPERAND"], allow_hyphen_values = true)]
     conditions: Vec<OsString>,
     /// Set a key if all conditions are true

@@ -34,7 +34,7 @@ Examples:
 pub(crate) struct CutoverArgs {
     #[command(flatten)]
     files: TaskFiles,
-    /// How long the source tables must stay unchanged before writes count as stopped
+    /// Assume that writes have stopped once the source tables have not changed for this long
     #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = parse_duration)]
     idle: Duration,
     /// How long to wait for writes to stop and for the target to catch up

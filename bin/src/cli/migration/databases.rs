@@ -21,7 +21,7 @@ pub(super) type Servers = Vec<(Server, Arc<Target>)>;
 pub(crate) struct TaskFiles {
     /// The task file, in YAML, TOML or JSON
     file: PathBuf,
-    /// The files of the task's sources, which supply their addresses and passwords
+    /// The configuration files of the task's sources, from which the sources' addresses and passwords are read
     #[arg(value_name = "SOURCE_FILE")]
     sources: Vec<PathBuf>,
 }

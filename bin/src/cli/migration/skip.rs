@@ -10,7 +10,7 @@ use quorate_proto::{v1 as pb, v2};
 use std::path::PathBuf;
 
 pub(super) const SKIP_EXAMPLES: &str = "\
-The skipped changes never reach the target. If a binlog is copied to a directory, a line of type \"skipped\" marks the gap.
+The skipped changes never reach the target. If the task copies a binlog to a directory, an output line of type \"skipped\" marks the gap.
 
 Examples:
   quorate task skip shop
@@ -31,7 +31,7 @@ struct Paused {
     /// The source of the paused subtask; required if errors have paused several subtasks
     #[arg(short, long)]
     source: Option<String>,
-    /// The task file, which supplies the target's password. `task replace` needs the file if the target requires a password. `task skip` needs it only below feature level 10, or with a worker older than 0.4.0
+    /// The task file, which supplies the target's password. `task replace` needs the file if the target requires a password. `task skip` needs the file only if the cluster is below feature level 10, or if the worker is older than version 0.4.0
     #[arg(short, long)]
     file: Option<PathBuf>,
 }

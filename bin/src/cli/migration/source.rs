@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use std::path::PathBuf;
 
 const EXAMPLES: &str = "\
-A source is an append-only file or a MySQL-compatible server. Each source is bound to one worker, which runs its subtasks.
+A source is an append-only file or a MySQL-compatible server. Each source is bound to one worker, which runs the source's subtasks. A subtask is the part of a migration task that copies one source.
 
 Examples:
   quorate source create orders.yaml --connect
@@ -42,7 +42,7 @@ Examples:
 #[derive(Debug, Subcommand)]
 #[command(after_help = EXAMPLES)]
 pub(crate) enum SourceCommand {
-    /// Create sources from files; if any source is rejected, none is created
+    /// Create sources from their configuration files; if any source is rejected, none is created
     #[command(after_help = FILE_EXAMPLES)]
     Create {
         #[command(flatten)]
@@ -51,10 +51,10 @@ pub(crate) enum SourceCommand {
         #[arg(short, long)]
         worker: Option<String>,
     },
-    /// Update sources from files; pause their tasks and relays first
+    /// Update sources from their configuration files; first pause the tasks and relays of those sources
     #[command(after_help = FILE_EXAMPLES)]
     Update(SourceFiles),
-    /// Validate source files without changing anything
+    /// Validate the configuration files of sources, without changing anything
     #[command(after_help = FILE_EXAMPLES)]
     Check(SourceFiles),
     /// List sources and the workers that they are bound to
@@ -63,7 +63,7 @@ pub(crate) enum SourceCommand {
         /// Show only this source
         name: Option<String>,
     },
-    /// Delete a source; stop its tasks and any relays on named workers first
+    /// Delete a source; first stop its tasks, and any relays that you started by naming a worker
     #[command(after_help = EXAMPLES, visible_alias = "stop")]
     Delete {
         /// The name of the source
@@ -92,7 +92,7 @@ pub(crate) enum SourceCommand {
         /// The worker to move the source to
         worker: String,
     },
-    /// Start moving sources back to their preferred workers: the worker that you chose, or else a worker that runs the source's relay
+    /// Start moving each source back to the worker that you chose for it. If you chose none, the source moves to a worker that runs its relay
     #[command(after_help = EXAMPLES)]
     Rebalance {
         /// The maximum number of sources to move
@@ -103,7 +103,7 @@ pub(crate) enum SourceCommand {
 
 #[derive(Debug, Args)]
 pub(crate) struct SourceFiles {
-    /// The source files, in YAML, TOML or JSON; use - for stdin
+    /// The configuration files of the sources, in YAML, TOML or JSON; use - for stdin
     #[arg(required = true, value_name = "FILE")]
     paths: Vec<PathBuf>,
     /// Also connect to each database server from this machine, and check its settings and the user's privileges
@@ -250,7 +250,7 @@ async fn list(shared: &Shared, name: &str) -> Result<(), Failure> {
 #[derive(Debug, Subcommand)]
 #[command(after_help = RELAY_EXAMPLES)]
 pub(crate) enum RelayCommand {
-    /// Start a relay on the given workers, or on the worker that the source is bound to, and wait until it is running
+    /// Start a relay on the given workers, and wait until it is running. If you name no worker, the source's current worker is used
     #[command(after_help = RELAY_EXAMPLES)]
     Start(Relays),
     /// Pause all relays of a source, and wait until they have stopped reading
@@ -262,7 +262,7 @@ pub(crate) enum RelayCommand {
     /// Stop a source's relays on the given workers, or on all workers, and delete their cached data
     #[command(after_help = RELAY_EXAMPLES)]
     Stop(Relays),
-    /// Show the expected stage, actual stage, position and error of each relay
+    /// Show each relay's requested and actual stage (such as running or paused), its position and any error
     #[command(after_help = RELAY_EXAMPLES, visible_alias = "list")]
     Status {
         /// Show only the relays of this source

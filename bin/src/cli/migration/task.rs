@@ -24,6 +24,7 @@ use std::path::{Path, PathBuf};
 
 const EXAMPLES: &str = "\
 A migration task copies one or more sources to a target. It has one subtask per source, which runs on that source's worker.
+
 For the tasks of a job, see `quorate job show`.
 
 Examples:
@@ -33,7 +34,7 @@ Examples:
   quorate task verify shop.yaml source.yaml";
 
 const START_EXAMPLES: &str = "\
-The command waits for up to --timeout, but does not wait for the load to finish. \
+The command waits for up to --timeout, but does not wait until the existing data has been copied. \
 If a worker reports an error or does not connect in time, the command exits with 1 and the task still exists. \
 If a source has no worker yet, the command prints a warning and succeeds.
 
@@ -42,7 +43,7 @@ Examples:
   quorate task start shop.yaml --source orders --timeout 1m";
 
 const UPDATE_EXAMPLES: &str = "\
-The task stays paused. Its workers use the new settings, and report any problem with them, when you resume the task.
+The task stays paused. When you resume it, its workers start to use the new settings, and only then report any problem with those settings.
 
 Examples:
   quorate task pause shop
@@ -54,7 +55,7 @@ Examples:
   quorate task check shop.yaml source.yaml";
 
 const VERIFY_EXAMPLES: &str = "\
-The exit code is 0 if all tables are equal, 1 if any table differs, and 4 if the result is undecided.
+The exit code is 0 if all tables are equal, 1 if any table differs, and 4 if the command could not determine whether the tables are equal.
 
 Examples:
   quorate task verify shop.yaml source.yaml";
@@ -126,7 +127,7 @@ pub(crate) enum TaskCommand {
     /// Stop subtasks and delete them from the cluster; the copied data and the checkpoints are kept
     #[command(after_help = CHOICE_EXAMPLES)]
     Stop(Choice),
-    /// Show the expected stage, actual stage, position and error of each subtask
+    /// Show each subtask's requested and actual stage (such as running or paused), its position and any error
     #[command(after_help = CHOICE_EXAMPLES, visible_aliases = ["query-status", "list"])]
     Status(Choice),
 }

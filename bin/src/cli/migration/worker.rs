@@ -35,7 +35,7 @@ pub(crate) enum WorkerCommand {
     /// List migration workers and their sources
     #[command(after_help = EXAMPLES)]
     List,
-    /// Remove an offline worker and its relay from the cluster; unfinished file loads restart on another worker
+    /// Remove an offline worker and its relay from the cluster; if the worker was still loading a dump of a file source, that load restarts on another worker
     #[command(after_help = EXAMPLES, visible_alias = "offline")]
     Remove {
         /// The name of the worker
@@ -57,7 +57,7 @@ pub(crate) struct RunArgs {
     /// The lease duration; the worker stops all work if it cannot reach the masters for this long
     #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = parse_period)]
     lease: Duration,
-    /// The lease duration that replaces --lease once you start a relay on this worker by name, with `quorate relay start` [default: the value of --lease]
+    /// The lease duration to use instead of --lease after you name this worker in `quorate relay start` [default: the value of --lease]
     #[arg(long, value_name = "DURATION", value_parser = parse_period)]
     relay_lease: Option<Duration>,
     /// The maximum size of the relay log; the oldest data is deleted first

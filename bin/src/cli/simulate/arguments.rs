@@ -57,7 +57,7 @@ pub(crate) struct SimulateArgs {
     /// Drain these machines
     #[arg(long, value_name = "MACHINES", help_heading = EVENTS)]
     drain: Vec<String>,
-    /// Start these spare machines
+    /// Start these machines, which the fleet file declares as spare
     #[arg(long, value_name = "MACHINES", help_heading = EVENTS)]
     add: Vec<String>,
     /// Make all masters unavailable for this duration
@@ -72,14 +72,14 @@ pub(crate) struct SimulateArgs {
     /// Start a run of this scheduled job
     #[arg(long, value_name = "ID", help_heading = EVENTS)]
     run: Vec<String>,
-    /// Scenario file with timed events and expectations. Events that you pass as flags all happen at the start
+    /// Scenario file that lists expectations, and events with their times. In contrast, events that you pass as flags all happen at the start
     #[arg(long, value_name = "FILE", help_heading = EVENTS)]
     pub(super) story: Option<PathBuf>,
     /// Amount of time to simulate [default: until the cluster is stable]
     #[arg(long, value_name = "DURATION", value_parser = parse_time, help_heading = EVENTS)]
     pub(super) duration: Option<Duration>,
 
-    /// Expectation to check, such as 'web keeps 2', '* is whole within 30s', 'nothing is preempted' or 'nothing waits'. Can be
+    /// Expectation to check. 'web keeps 2' means that the service web always has two healthy tasks. '* is whole within 30s' means that every service is fully healthy again within 30s of a disruption. Other examples are 'nothing is preempted' and 'nothing waits'. Can be
     /// repeated
     #[arg(long, value_name = "PHRASE", help_heading = JUDGING)]
     pub(super) expect: Vec<String>,

@@ -29,7 +29,7 @@ const FLAGS: &str = "advertise-client-urls auth-token auth-token-ttl auto-compac
 const INTRODUCTION: &str = "# etcd's flags
 
 This page shows how `quorate etcd` handles each flag of etcd 3.4 to 3.7. Check your configuration against it before you
-[replace etcd](../guides/replacing-etcd.md). Each entry also applies to the flag's `ETCD_…` variable, its key in a `--config-file`,
+[replace etcd](../guides/replacing-etcd.md). What the page says about a flag also applies to its `ETCD_…` variable, its key in a `--config-file`,
 and its `experimental-` form.
 
 The page is generated from the source code.

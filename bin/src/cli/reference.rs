@@ -134,7 +134,8 @@ fn description(argument: &Arg) -> String {
         Some(value)
     };
 
-    let defaults = argument.get_default_values().iter().filter(|it| takes_values && !it.is_empty());
+    let shows_default = takes_values && !argument.is_hide_default_value_set();
+    let defaults = argument.get_default_values().iter().filter(|it| shows_default && !it.is_empty());
     let default = written("default").map(|it| escaped(&it));
     let defaults = default.into_iter().chain(defaults.map(|it| quoted(&it.to_string_lossy())));
     let variable = written("env").or_else(|| Some(argument.get_env()?.to_string_lossy().into_owned()));

@@ -45,7 +45,7 @@ pub(crate) struct DevArgs {
     /// Number of executors. They are labeled zone=a and zone=b alternately
     #[arg(long, value_name = "NUMBER", default_value_t = 2, value_parser = clap::value_parser!(u64).range(0..=20))]
     agents: u64,
-    /// Number of slots on each executor
+    /// Capacity of each executor in slots; a task occupies one slot unless its job requests more
     #[arg(long, value_name = "NUMBER", default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=1000))]
     slots: u32,
     /// Container engine for jobs that specify an image: podman or docker

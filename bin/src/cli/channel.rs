@@ -10,7 +10,7 @@ use quorate_proto::{message, v2};
 use serde_json::{Value, json};
 
 const EXAMPLES: &str = "\
-A channel is one shard of a collection's writes. A writer is a process that reads the rows of a channel and stores them in segments. The masters distribute the channels evenly across the registered writers.
+A channel is one shard of a collection's writes. A writer is a process that reads the rows of a channel and stores them in groups called segments. The masters distribute the channels evenly across the registered writers.
 
 Examples:
   Show which writer owns each channel of a collection:
@@ -20,7 +20,7 @@ Examples:
 #[derive(Debug, Subcommand)]
 #[command(after_help = EXAMPLES)]
 pub(super) enum ChannelCommand {
-    /// List channels, with the writer that owns each channel and the last tick (watermark timestamp) that the writer has read
+    /// List channels (the shards of a collection's writes), with the process that stores each channel's rows (its writer) and the timestamp up to which that process has read
     #[command(after_help = EXAMPLES)]
     List {
         /// List only the channels of this collection

@@ -27,13 +27,13 @@ Examples:
   List all collections, and show the fields of one collection:
     quorate collection list
     quorate collection show photos
-  Show how full the collection's segments are:
+  Show how full the collection's segments (groups of rows) are:
     quorate segment list photos
   Create a partition:
     quorate partition create photos y2026
-  Seal the collection's segments, so that they are flushed before they are full:
+  Close the collection's segments to new rows, so that they are stored before they are full:
     quorate segment seal photos
-  Load each flushed segment on two query nodes, and show which nodes serve it:
+  Load each stored segment on two query nodes (processes that serve queries), and show which nodes serve it:
     quorate collection load photos --replicas 2
     quorate collection routes photos
   Drop the collection and all its segments:
@@ -49,31 +49,31 @@ pub(super) enum CollectionCommand {
     /// List all collections
     #[command(after_help = EXAMPLES)]
     List,
-    /// Show a collection's fields, and its segment and row counts
+    /// Show a collection's fields, and how many rows and segments (groups of rows) it has
     #[command(after_help = EXAMPLES)]
     Show {
         /// Name of the collection
         name: String,
     },
-    /// Show a collection's row counts, segment counts by state, and load progress
+    /// Show a collection's row counts, how many of its segments (groups of rows) are in each state, and how much of it is loaded for queries
     #[command(after_help = EXAMPLES)]
     Statistics(StatisticsArgs),
-    /// Load a collection's flushed (stored) segments on query nodes, or change the number of replicas
+    /// Load a collection's stored segments (groups of rows) on query nodes, the processes that serve queries, or change the number of replicas
     #[command(after_help = EXAMPLES)]
     Load(LoadArgs),
-    /// Unload a collection's segments from the query nodes
+    /// Unload a collection from the memory of the processes that serve queries (query nodes)
     #[command(after_help = EXAMPLES)]
     Release {
         /// Name of the collection
         name: String,
     },
-    /// Show which processes serve each segment of a loaded collection
+    /// Show which processes serve each segment (group of rows) of a collection that is loaded for queries
     #[command(after_help = EXAMPLES)]
     Routes {
         /// Name of the collection
         name: String,
     },
-    /// Drop a collection and all its segments
+    /// Drop a collection and all its rows
     #[command(after_help = EXAMPLES)]
     Drop {
         /// Name of the collection
@@ -99,7 +99,7 @@ pub(super) struct CreateArgs {
     /// Number of channels (shards) across which the rows are distributed [default: 1]
     #[arg(long, value_name = "COUNT", default_value_t, hide_default_value = true)]
     channels: u32,
-    /// Size at which a segment is full, in MiB [default: 512]
+    /// Size at which a segment (a group of rows that are stored together) is full, in MiB [default: 512]
     #[arg(long, value_name = "MIB", default_value_t, hide_default_value = true)]
     segment_mib: u64,
 }

@@ -39,7 +39,7 @@ Examples:
 #[derive(Debug, Subcommand)]
 #[command(after_help = EXAMPLES)]
 pub(super) enum ExecutorCommand {
-    /// List executors with their state and slot usage
+    /// List executors with their state, and how many of their slots (units of task capacity) are in use
     #[command(after_help = EXAMPLES)]
     List,
     /// Show an executor's resources and tasks

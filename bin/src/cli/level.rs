@@ -36,13 +36,13 @@ const POLL: Duration = Duration::from_millis(200);
 #[derive(Debug, Subcommand)]
 #[command(after_help = EXAMPLES)]
 pub(super) enum LevelCommand {
-    /// Show the cluster's feature level. For each master, show which levels its binary supports and which level its data requires
+    /// Show the cluster's feature level (the version of its features and data formats). For each master, show which levels its binary supports and which level its data requires
     #[command(after_help = EXAMPLES)]
     Show,
-    /// Limit the cluster to a feature level, and wait up to --timeout until every master's data is compatible with that level
+    /// Limit the cluster to a feature level (a version of its features and data formats), and wait up to --timeout until every master's data is compatible with that level
     #[command(after_help = EXAMPLES)]
     Hold(Level),
-    /// Remove the limit that `level hold` set, so that the cluster moves to the highest level that all masters support
+    /// Remove the limit that `level hold` set, so that the cluster moves to the highest feature level (version of its features and data formats) that all masters support
     #[command(after_help = EXAMPLES)]
     Release,
 }

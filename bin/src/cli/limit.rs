@@ -59,7 +59,7 @@ pub(super) struct SetArgs {
     /// Maximum number of key watches
     #[arg(long, value_name = "NUMBER")]
     watches: Option<u64>,
-    /// Maximum number of open sessions
+    /// Maximum number of open sessions. A client opens a session so that the masters can detect its retried writes
     #[arg(long, value_name = "NUMBER")]
     sessions: Option<u64>,
     /// Maximum number of registered executors

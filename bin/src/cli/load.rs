@@ -22,10 +22,10 @@ pub(super) struct LoadArgs {
     /// Number of query nodes that hold a replica of each segment
     #[arg(long, value_name = "COUNT", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=i64::from(REPLICAS.0)))]
     replicas: u32,
-    /// Use only the query nodes of this tenant
+    /// Use only the query nodes of this tenant (an owner of collections; see `quorate tenant`)
     #[arg(long, value_name = "NAME", default_value_t, hide_default_value = true)]
     tenant: String,
-    /// Wait up to this long for query nodes to serve all flushed segments, and fail on timeout
+    /// Wait up to this long for query nodes to serve all stored segments, and fail on timeout
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     wait: Option<Duration>,
 }

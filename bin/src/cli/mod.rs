@@ -264,28 +264,28 @@ enum Command {
     /// Import data from etcd, or convert a configuration file of the su225/raft store
     #[command(subcommand)]
     Import(import::ImportCommand),
-    /// Create, load and drop collections
+    /// Create, load and drop collections, the tables of a vector database
     #[command(subcommand)]
     Collection(collection::CollectionCommand),
     /// Create, list and drop the partitions of a collection
     #[command(subcommand)]
     Partition(partition::PartitionCommand),
-    /// Inspect, seal and delete segments
+    /// Inspect, seal (close) and delete segments, the groups of rows in a collection
     #[command(subcommand)]
     Segment(segment::SegmentCommand),
-    /// Show the writer and the checkpoint of each channel
+    /// Show which process stores each shard (channel) of a collection, and its progress
     #[command(subcommand)]
     Channel(channel::ChannelCommand),
-    /// List and drain query nodes
+    /// List and drain query nodes, the processes that serve vector queries
     #[command(subcommand)]
     QueryNode(query_node::QueryNodeCommand),
-    /// List and remove registered proxies, writers and query nodes
+    /// List and remove the processes that accept, store and query a collection's rows
     #[command(subcommand)]
     Participant(participant::ParticipantCommand),
-    /// Show and configure time ticks, the watermarks for writes and reads
+    /// Show and configure ticks, the timestamps up to which all rows are written or read
     #[command(subcommand)]
     Tick(participant::TickCommand),
-    /// Create, list and drop tenants
+    /// Create, list and drop tenants, which own collections in a vector database
     #[command(subcommand)]
     Tenant(tenant::TenantCommand),
     /// Manage the shared configuration of your applications
@@ -318,7 +318,7 @@ enum Command {
     /// List and clear alarms
     #[command(subcommand)]
     Alarm(alarm::AlarmCommand),
-    /// Show or limit the cluster's feature level, for upgrades and downgrades
+    /// Show or limit the version of the cluster's features and data formats (its feature level)
     #[command(subcommand)]
     Level(level::LevelCommand),
     /// Show the role, log position and alarms of each master

@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use std::time::Duration;
 
 const EXAMPLES: &str = "\
-Proxies append rows to a row log, writers read that log and store the rows, and query nodes serve queries. All three register themselves as participants. A tick is a watermark timestamp. All rows with a timestamp \
+Proxies append rows to a message queue (the row log), writers read that log and store the rows, and query nodes serve queries. All three register themselves as participants. A tick is a watermark timestamp. All rows with a timestamp \
 below the proxies' tick have been written to the row log, and all rows below the writers' tick have been read from that log.
 
 Examples:
@@ -34,16 +34,16 @@ Examples:
 #[derive(Debug, Subcommand)]
 #[command(after_help = EXAMPLES)]
 pub(super) enum ParticipantCommand {
-    /// List the proxies, writers and query nodes, with their latest ticks
+    /// List the processes that accept rows (proxies), store rows (writers) and serve queries (query nodes), with the timestamp that each has reached (its tick)
     #[command(after_help = EXAMPLES)]
     List,
-    /// Show one participant
+    /// Show one participant, a registered process that accepts, stores or queries rows
     #[command(after_help = EXAMPLES)]
     Show {
         /// ID of the participant
         id: u64,
     },
-    /// Reject further ticks from a participant, so that the participant is removed when its lease expires
+    /// Reject further progress reports (ticks) from a participant, a process that accepts, stores or queries rows, so that it is removed when its lease expires
     #[command(after_help = EXAMPLES)]
     Remove {
         /// ID of the participant
@@ -55,25 +55,25 @@ pub(super) enum ParticipantCommand {
 #[derive(Debug, Subcommand)]
 #[command(after_help = EXAMPLES)]
 pub(super) enum TickCommand {
-    /// Show the proxies' tick and the writers' tick, and the slowest participant in each group
+    /// Show the timestamps (ticks) up to which all incoming rows have been logged and read back for storage, and the slowest process at each of these two steps
     #[command(after_help = EXAMPLES)]
     Show,
-    /// Print the proxies' tick each time it advances
+    /// Print the timestamp (tick) up to which all incoming rows have been logged, each time it advances
     #[command(after_help = EXAMPLES)]
     Watch {
-        /// Watch the writers' tick instead
+        /// Instead, watch the timestamp up to which the processes that store rows (writers) have read the log
         #[arg(long)]
         writers: bool,
         #[command(flatten)]
         watch: WatchArgs,
     },
-    /// Show or change the tick interval and the lifetime of segment reservations
+    /// Show or change how often processes report their progress (ticks), and how long space stays reserved for new rows
     #[command(after_help = EXAMPLES)]
     Configure {
-        /// Interval between the heartbeats of a proxy or writer, from 10ms to 1s. A new cluster uses 50ms
+        /// Interval between the heartbeats of a process that accepts rows (a proxy) or stores them (a writer), from 10ms to 1s. A new cluster uses 50ms
         #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
         interval: Option<Duration>,
-        /// How long a proxy may use the space that it has reserved in a segment, from 500ms to 1m. A new cluster uses 2s
+        /// How long a process that accepts rows may use the space that it has reserved for them, from 500ms to 1m. A new cluster uses 2s
         #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
         reservation: Option<Duration>,
     },

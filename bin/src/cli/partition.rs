@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 #[derive(Debug, Subcommand)]
 #[command(after_help = EXAMPLES)]
 pub(super) enum PartitionCommand {
-    /// Create a partition, which is a named subset of a collection with its own segments
+    /// Create a partition, which is a named subset of a collection whose rows are stored separately
     #[command(after_help = EXAMPLES)]
     Create {
         /// Name of the collection
@@ -32,7 +32,7 @@ pub(super) enum PartitionCommand {
         /// Name of the collection
         collection: String,
     },
-    /// Show a partition, and its segment and row counts
+    /// Show a partition (a named subset of a collection), and how many rows and segments (groups of rows) it has
     #[command(after_help = EXAMPLES)]
     Show {
         /// Name of the collection
@@ -40,7 +40,7 @@ pub(super) enum PartitionCommand {
         /// Name of the partition
         name: String,
     },
-    /// Drop a partition and all its segments
+    /// Drop a partition (a named subset of a collection) and all its rows
     #[command(after_help = EXAMPLES)]
     Drop {
         /// Name of the collection

@@ -33,7 +33,7 @@ pub(super) enum ProjectCommand {
     Set {
         /// Name of the project
         name: String,
-        /// Limits on the slots, cpu, memory and custom resources that the project's tasks may use in total, such as cpu=8,memory=16GiB. Pass "" to
+        /// Limits on the slots (units of executor capacity), cpu, memory and custom resources that the project's tasks may use in total, such as cpu=8,memory=16GiB. Pass "" to
         /// remove the quota
         #[arg(long, value_name = "LIST")]
         quota: Option<String>,

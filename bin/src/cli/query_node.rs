@@ -11,7 +11,7 @@ use quorate_proto::{message, v2};
 use serde_json::{Value, json};
 
 const EXAMPLES: &str = "\
-A query node is a process that loads segments into memory and serves queries. Query nodes register themselves. The masters then assign the flushed (stored) segments of each loaded collection to the query nodes.
+A query node is a process that loads segments (groups of rows) into memory and serves queries. Query nodes register themselves. The masters then assign the flushed (stored) segments of each loaded collection to the query nodes.
 
 Examples:
   Show each query node's segments and memory usage:
@@ -25,10 +25,10 @@ Examples:
 #[derive(Debug, Subcommand)]
 #[command(after_help = EXAMPLES)]
 pub(super) enum QueryNodeCommand {
-    /// List query nodes with their segment counts and memory usage
+    /// List query nodes (the processes that serve queries), with their memory usage and the number of segments (groups of rows) that they hold
     #[command(after_help = EXAMPLES)]
     List,
-    /// Move all segments off a query node
+    /// Move all segments (groups of rows) off a query node, a process that serves queries
     ///
     /// Each segment is loaded on another query node before the drained node releases it.
     #[command(after_help = EXAMPLES)]
@@ -39,7 +39,7 @@ pub(super) enum QueryNodeCommand {
         #[arg(long)]
         undo: bool,
     },
-    /// Allow a drained query node to receive segments again
+    /// Allow a drained query node (a process that serves queries) to load data again
     #[command(after_help = EXAMPLES)]
     Undrain {
         /// ID of the query node

@@ -21,19 +21,19 @@ use std::{collections::BTreeMap, time::Duration};
 #[derive(Debug, Subcommand)]
 #[command(after_help = EXAMPLES)]
 pub(super) enum SegmentCommand {
-    /// List segments and show how full they are. In each segment's bar, `#` marks written rows and `+` marks space that is reserved for rows
+    /// List segments (groups of rows) and show how full they are. In each segment's bar, `#` marks written rows and `+` marks space that is reserved for rows
     #[command(after_help = EXAMPLES)]
     List {
         /// List only the segments of this collection
         collection: Option<String>,
     },
-    /// Show the segment and index statistics that query nodes report for a collection
+    /// Show statistics on a collection's segments (groups of rows) and indexes, as reported by the processes that serve queries
     #[command(after_help = EXAMPLES)]
     Statistics {
         /// Name of the collection
         collection: String,
     },
-    /// Stop reserving space for new rows in a collection's segments, so that the segments are flushed (stored) before they are full
+    /// Stop reserving space for new rows in a collection's segments (groups of rows), so that the segments are stored before they are full
     #[command(after_help = EXAMPLES)]
     Seal {
         /// Name of the collection
@@ -41,26 +41,26 @@ pub(super) enum SegmentCommand {
         /// Seal only the segments of this partition
         #[arg(long, value_name = "NAME", default_value_t)]
         partition: String,
-        /// Wait up to this long for the sealed segments to be flushed, and fail on timeout
+        /// Wait up to this long for the sealed segments to be stored, and fail on timeout
         #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
         wait: Option<Duration>,
     },
-    /// Show a segment's state, timestamps and storage location, and the query nodes that hold it
+    /// Show the state, timestamps and storage location of a segment (a group of rows), and the processes that have loaded it for queries
     #[command(after_help = EXAMPLES)]
     Show {
         /// ID of the segment
         id: u64,
     },
-    /// Delete a flushed segment and its rows
+    /// Delete a segment (a group of rows) that has been written to storage
     #[command(after_help = EXAMPLES)]
     Delete {
         /// ID of the segment
         id: u64,
     },
-    /// List the removed segments whose files are no longer in use and can be deleted
+    /// List the removed segments (groups of rows) whose files are no longer in use and can be deleted
     #[command(after_help = EXAMPLES)]
     Garbage,
-    /// Remove segments from the list that `segment garbage` prints, after you have deleted their files
+    /// Remove segments (groups of rows) from the list that `segment garbage` prints, after you have deleted their files
     #[command(after_help = EXAMPLES)]
     Forget {
         /// IDs of the segments

@@ -23,31 +23,31 @@ Examples:
 #[derive(Debug, Subcommand)]
 #[command(after_help = EXAMPLES)]
 pub(super) enum TenantCommand {
-    /// Create a tenant
+    /// Create a tenant, an owner of collections that may use a limited number of query nodes
     #[command(after_help = EXAMPLES)]
     Create {
         /// Name of the tenant, consisting of letters, digits and underscores
         name: String,
-        /// Number of query nodes that serve the tenant's collections
+        /// Number of query nodes (processes that serve queries) for the tenant's collections
         #[arg(long, value_name = "COUNT", default_value_t = 1)]
         query_nodes: u32,
-        /// Comma-separated names of the channels that carry the tenant's inserted rows
+        /// Comma-separated names of the channels (message streams) that carry the tenant's inserted rows
         #[arg(long, value_name = "LIST", value_delimiter = ',')]
         insert_channels: Vec<String>,
-        /// Name of the channel that carries the tenant's search requests
+        /// Name of the channel (message stream) that carries the tenant's search requests
         #[arg(long, value_name = "NAME", default_value_t, hide_default_value = true)]
         query_channel: String,
     },
-    /// List all tenants
+    /// List all tenants (owners of collections)
     #[command(after_help = EXAMPLES)]
     List,
-    /// Show one tenant
+    /// Show one tenant (an owner of collections)
     #[command(after_help = EXAMPLES)]
     Show {
         /// Name of the tenant
         name: String,
     },
-    /// Drop a tenant
+    /// Drop a tenant (an owner of collections)
     #[command(after_help = EXAMPLES)]
     Drop {
         /// Name of the tenant

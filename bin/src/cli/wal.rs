@@ -28,7 +28,7 @@ Examples:
   Show the torn write that a crash left at the end of the log, and then truncate it:
     quorate wal repair --data-dir ./master-1 --dry-run
     quorate wal repair --data-dir ./master-1
-  Let a single-member cluster continue after losing its newest log segment:
+  Let a single-member cluster continue after losing its newest log file:
     quorate wal repair --data-dir ./master-1 --accept-loss
   After a power loss, let a master vote without waiting for a voter that is permanently lost:
     quorate wal repair --data-dir ./master-1 --assume-torn
@@ -44,7 +44,7 @@ pub(super) enum WalCommand {
     /// Print the records of the write-ahead log, one per line
     #[command(after_help = EXAMPLES)]
     Dump(DumpArgs),
-    /// Check the log and snapshots for corruption and torn writes
+    /// Check the log and snapshots for corruption and torn (partly completed) writes
     #[command(after_help = EXAMPLES)]
     Verify(Place),
     /// Remove a torn (partly completed) write from the end of the log. By default, a corrupt log is left unchanged
@@ -81,7 +81,7 @@ pub(super) struct RepairArgs {
     /// Show what would be repaired, without changing anything
     #[arg(long)]
     dry_run: bool,
-    /// Truncate the log if its end is corrupt, or let a single-member cluster continue after it has lost its newest log segment. Acknowledged
+    /// Truncate the log if its end is corrupt, or let a single-member cluster continue after it has lost its newest log file. Acknowledged
     /// writes may be lost
     #[arg(long)]
     accept_loss: bool,

@@ -19,7 +19,7 @@ const TTL: u32 = 10;
 #[rustfmt::skip]
 pub(super) const KEYS: [Key; 6] = [
     key("metastore", "metastore", "QUORATE_METASTORE", "URL", "Store the log and snapshots in an external etcd cluster, called the metastore, instead of in `data_dir`. The format is etcd://HOST:PORT,HOST:PORT/PREFIX. The default prefix is /quorate"),
-    key("metastore_ttl", "metastore-ttl", "QUORATE_METASTORE_TTL", "DURATION", "Time to live of the master's lease in the metastore. The master stops if etcd is unreachable for about this long, and a standby master can take over when the lease expires [default: 10s]"),
+    key("metastore_ttl", "metastore-ttl", "QUORATE_METASTORE_TTL", "DURATION", "Time to live of the master's lease in the metastore (the external etcd cluster). The master stops if etcd is unreachable for about this long, and a standby master can take over when the lease expires [default: 10s]"),
     key("metastore_ca", "metastore-ca", "QUORATE_METASTORE_CA", "FILE", "Connect to the metastore over TLS, and verify it with the CA certificates in this file"),
     key("metastore_cert", "metastore-cert", "QUORATE_METASTORE_CERT", "FILE", "Client certificate to present to the metastore"),
     key("metastore_key", "metastore-key", "QUORATE_METASTORE_KEY", "FILE", "Private key for `metastore_cert`"),

@@ -94,7 +94,7 @@ pub(super) enum BenchCommand {
     Submit(LoadArgs),
     /// Benchmark timestamp allocation. The requests of clients that share a connection are sent in batches
     Timestamp(LoadArgs),
-    /// Benchmark the requests that reserve space for new rows in the segments of a collection
+    /// Benchmark the requests that reserve space for new rows in the segments (groups of rows) of a vector database
     Assign(LoadArgs),
     /// Start three local masters, and measure how long writes are unavailable when the leader fails
     Failover(FailoverArgs),
@@ -159,7 +159,7 @@ pub(super) struct LoadArgs {
     /// Number of concurrent clients
     #[arg(long, value_name = "NUMBER", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=i64::from(CLIENTS_MAX)))]
     clients: u32,
-    /// Number of connections that the clients share. Each connection has its own session [default: one per client, up to 16]
+    /// Number of connections that the clients share. Each connection registers with the masters as a separate client [default: one per client, up to 16]
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..=i64::from(CLIENTS_MAX)))]
     connections: Option<u32>,
     /// Duration of the measurement

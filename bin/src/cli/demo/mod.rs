@@ -52,7 +52,7 @@ enum What {
     /// Run a job on two executors, and kill the leader and one executor [default]
     #[command(after_help = EXAMPLES)]
     Jobs,
-    /// Write rows to a vector database, and watch its segments fill up, close and get stored
+    /// Write rows to a vector database, and watch its segments (groups of rows) fill up, close and get stored
     #[command(after_help = EXAMPLES)]
     Segments,
     /// Copy a growing file with two migration workers, and kill each worker in turn

@@ -33,7 +33,7 @@ pub(super) const HONOURED: [(&str, &str, &str); 53] = [
     ("initial-cluster-token", "etcd-cluster", "Token that distinguishes clusters with the same members"),
     ("force-new-cluster", "false", "Create a single-member cluster from this member's entire log"),
     ("heartbeat-interval", "", "Heartbeat interval in milliseconds [default: 50]"),
-    ("election-timeout", "", "Election timeout in milliseconds. If --heartbeat-interval is set, the default is 10 times that interval. If --max-request-bytes exceeds 4 MiB, the default is at least 64 ms for each MiB of that limit [default: 250]"),
+    ("election-timeout", "", "Election timeout in milliseconds [default: 10 times --heartbeat-interval if that flag is set, otherwise 250; raised to at least 64 per MiB of --max-request-bytes if that limit exceeds 4 MiB]"),
     ("quota-backend-bytes", "0", "Storage quota for keys and their history. 0 means 2 GiB, and a negative value disables the quota"),
     ("max-txn-ops", "128", "Maximum number of operations in a transaction"),
     ("max-request-bytes", "1572864", "Maximum size of a request in bytes, up to 32 MiB"),

@@ -22,7 +22,7 @@ const READS: usize = 16;
 pub(crate) struct LogsArgs {
     /// ID of the job
     pub(super) id: String,
-    /// Number of the task whose output to print. Without this flag, the command prints task 0. It prints all tasks instead for a system job, and for a job that has scheduled runs, steps or job workers
+    /// Number of the task whose output to print [default: all tasks if the job runs on every executor, has scheduled runs or steps, or has started child jobs; otherwise task 0]
     #[arg(long, value_name = "NUMBER")]
     task: Option<u32>,
     /// Print the output of all tasks, and prefix each line with its task number
@@ -31,10 +31,10 @@ pub(crate) struct LogsArgs {
     /// Select one attempt (one start of the task) by its epoch, the number that `quorate job events` shows for it; 0 selects the latest attempt
     #[arg(long, value_name = "NUMBER", default_value_t = 0)]
     epoch: u64,
-    /// Include earlier attempts, and prefix each line with its attempt's epoch
+    /// Include the output of earlier attempts (starts of the task), and prefix each line with the number that identifies its attempt (the epoch)
     #[arg(long, conflicts_with = "epoch")]
     attempts: bool,
-    /// Print only this many lines from the end of each attempt's output
+    /// Print only this many lines from the end of the output, for each start of a task
     #[arg(long, short = 'n', value_name = "NUMBER")]
     tail: Option<u32>,
     /// Keep printing new output, across task restarts, until the job ends

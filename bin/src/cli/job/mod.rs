@@ -131,13 +131,13 @@ pub(super) struct SubmitArgs {
     /// Number of tasks
     #[arg(long, value_name = "NUMBER", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=i64::from(limits::JOB_TASKS)))]
     tasks: u32,
-    /// Number of executor slots that each task occupies
+    /// Number of slots (units of an executor's capacity) that each task occupies
     #[arg(long, value_name = "NUMBER", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=i64::from(limits::EXECUTOR_SLOTS)))]
     slots: u32,
     /// Set an environment variable for the tasks; can be repeated
     #[arg(long = "env", value_name = "NAME=VALUE", value_parser = parse_pair)]
     environment: Vec<(String, String)>,
-    /// Working directory of the tasks [default: a new directory for each attempt]
+    /// Working directory of the tasks [default: a new directory each time a task starts]
     #[arg(long, value_name = "PATH")]
     directory: Option<PathBuf>,
     /// Fail the job when any task has failed this many times. The first attempt counts, so 1 means no retry and 3 means two retries. The alias --retries counts in the same way [default: 3 for a batch job, unlimited for a service]
@@ -166,7 +166,7 @@ pub(super) struct ListArgs {
     /// List only jobs in this state
     #[arg(long, value_enum)]
     state: Option<State>,
-    /// List only jobs of this type; system jobs count as services
+    /// List only jobs of this type; system jobs, which run one task on every matching executor, count as services
     #[arg(long = "type", value_name = "TYPE", value_enum)]
     job_type: Option<Type>,
     /// Maximum number of jobs to list [default: all]

@@ -28,10 +28,10 @@ Examples:
 struct Paused {
     /// The name of the migration task
     task: String,
-    /// The source of the paused subtask; required if errors have paused several subtasks
+    /// The source on which the task is paused; required if errors have paused the task on several sources
     #[arg(short, long)]
     source: Option<String>,
-    /// The task file, which supplies the target's password. `task replace` needs the file if the target requires a password. `task skip` needs the file only if the cluster is below feature level 10, or if the worker is older than version 0.4.0
+    /// The task file, which supplies the target's password. `task replace` needs the file if the target requires a password. `task skip` needs the file only if the cluster is below feature level 10 (see `quorate level --help`), or if the worker is older than version 0.4.0
     #[arg(short, long)]
     file: Option<PathBuf>,
 }

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use std::path::PathBuf;
 
 const EXAMPLES: &str = "\
-A source is an append-only file or a MySQL-compatible server. Each source is bound to one worker, which runs the source's subtasks. A subtask is the part of a migration task that copies one source.
+A source is an append-only file or a MySQL-compatible server. Each source is assigned to one worker, which runs the source's subtasks. A subtask is the part of a migration task that copies one source.
 
 Examples:
   quorate source create orders.yaml --connect
@@ -29,7 +29,7 @@ Examples:
   quorate source update orders.yaml --connect";
 
 const RELAY_EXAMPLES: &str = "\
-A relay caches a source's most recent data on a worker's disk, and subtasks read from that cache. \
+A relay caches a source's most recent data on a worker's disk, and migration tasks read from that cache. \
 A relay on a standby worker keeps the data available after a failover.
 
 Examples:
@@ -47,44 +47,44 @@ pub(crate) enum SourceCommand {
     Create {
         #[command(flatten)]
         files: SourceFiles,
-        /// Bind the source to this worker, which must be free
+        /// Assign the source to this worker, which must not have a source already
         #[arg(short, long)]
         worker: Option<String>,
     },
-    /// Update sources from their configuration files; first pause the tasks and relays of those sources
+    /// Update sources from their configuration files; first pause their migration tasks and their relays (the local copies that workers keep of a source's changes)
     #[command(after_help = FILE_EXAMPLES)]
     Update(SourceFiles),
     /// Validate the configuration files of sources, without changing anything
     #[command(after_help = FILE_EXAMPLES)]
     Check(SourceFiles),
-    /// List sources and the workers that they are bound to
+    /// List sources and the worker that each source is assigned to
     #[command(after_help = EXAMPLES, visible_alias = "show")]
     List {
         /// Show only this source
         name: Option<String>,
     },
-    /// Delete a source; first stop its tasks, and any relays that you started by naming a worker
+    /// Delete a source. First stop its migration tasks, and any relay (a worker's local copy of the source's changes) that you started on a named worker
     #[command(after_help = EXAMPLES, visible_alias = "stop")]
     Delete {
         /// The name of the source
         name: String,
-        /// Also delete the source's subtasks and relays, without waiting until the worker has stopped writing
+        /// Also remove the source from its migration tasks and delete its relays, without waiting until the worker has stopped writing
         #[arg(long)]
         force: bool,
     },
-    /// Pause all subtasks of a source, and prevent tasks from being started or resumed on it
+    /// Pause all migration tasks on a source, and prevent tasks from being started or resumed on that source
     #[command(after_help = EXAMPLES)]
     Disable {
         /// The name of the source
         name: String,
     },
-    /// Allow tasks to be started and resumed on a disabled source; paused subtasks stay paused
+    /// Allow migration tasks to be started and resumed on a disabled source; paused tasks stay paused
     #[command(after_help = EXAMPLES)]
     Enable {
         /// The name of the source
         name: String,
     },
-    /// Move a source to a free worker, and wait until the move is complete
+    /// Move a source to a worker that has no source, and wait until the move is complete
     #[command(after_help = EXAMPLES)]
     Transfer {
         /// The name of the source
@@ -92,7 +92,7 @@ pub(crate) enum SourceCommand {
         /// The worker to move the source to
         worker: String,
     },
-    /// Start moving each source back to the worker that you chose for it. If you chose none, the source moves to a worker that runs its relay
+    /// Move each source to the worker that you chose for it. If you chose none, or that worker is unavailable, prefer a worker that keeps a local copy of the source's changes (a relay)
     #[command(after_help = EXAMPLES)]
     Rebalance {
         /// The maximum number of sources to move
@@ -250,19 +250,19 @@ async fn list(shared: &Shared, name: &str) -> Result<(), Failure> {
 #[derive(Debug, Subcommand)]
 #[command(after_help = RELAY_EXAMPLES)]
 pub(crate) enum RelayCommand {
-    /// Start a relay on the given workers, and wait until it is running. If you name no worker, the source's current worker is used
+    /// Start a relay (a local copy of a source's changes) on the given workers, and wait until it is running. If you name no worker, the source's current worker is used
     #[command(after_help = RELAY_EXAMPLES)]
     Start(Relays),
-    /// Pause all relays of a source, and wait until they have stopped reading
+    /// Pause all relays of a source (the workers' local copies of its changes), and wait until they have stopped reading
     #[command(after_help = RELAY_EXAMPLES)]
     Pause(Relays),
-    /// Resume all relays of a source after a pause or an error, and wait until they are running
+    /// Resume all relays of a source (the workers' local copies of its changes) after a pause or an error, and wait until they are running
     #[command(after_help = RELAY_EXAMPLES)]
     Resume(Relays),
-    /// Stop a source's relays on the given workers, or on all workers, and delete their cached data
+    /// Stop a source's relays (local copies of its changes) on the given workers, or on all workers, and delete their cached data
     #[command(after_help = RELAY_EXAMPLES)]
     Stop(Relays),
-    /// Show each relay's requested and actual stage (such as running or paused), its position and any error
+    /// Show the status of each relay (a worker's local copy of a source's changes): its requested and actual state, its position in the source, and any error
     #[command(after_help = RELAY_EXAMPLES, visible_alias = "list")]
     Status {
         /// Show only the relays of this source
@@ -273,7 +273,7 @@ pub(crate) enum RelayCommand {
 
 #[derive(Debug, Args)]
 pub(crate) struct Relays {
-    /// The name of the source [default: the source that the given workers already relay]
+    /// The name of the source [default: the source for which the given workers already have a relay]
     #[arg(short, long, required_unless_present = "workers")]
     source: Option<String>,
     /// The names of the workers

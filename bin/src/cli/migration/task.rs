@@ -61,7 +61,7 @@ Examples:
   quorate task verify shop.yaml source.yaml";
 
 const CHOICE_EXAMPLES: &str = "\
-If you combine a task name, --source and --worker, a subtask must match all of them.
+If you combine a task name, --source and --worker, the command affects only what matches all of them.
 
 Examples:
   quorate task status
@@ -84,7 +84,7 @@ pub(crate) enum TaskCommand {
         /// Start the task only on these sources
         #[arg(short, long = "source", value_name = "SOURCE", value_delimiter = ',')]
         sources: Vec<String>,
-        /// Delete the task's checkpoints from the target database first, so that the migration starts from scratch
+        /// Delete the task's saved progress (its checkpoints) from the target database first, so that the migration starts from scratch
         #[arg(long)]
         remove_meta: bool,
         /// Return as soon as the cluster has accepted the task, without waiting for its workers
@@ -106,10 +106,10 @@ pub(crate) enum TaskCommand {
     /// Finish a migration: wait until the target has caught up, verify the tables, and stop the task permanently
     #[command(after_help = CUTOVER_EXAMPLES)]
     Cutover(CutoverArgs),
-    /// Pause subtasks, and wait until they have stopped writing
+    /// Pause a migration task on each selected source, and wait until it has stopped writing
     #[command(after_help = CHOICE_EXAMPLES)]
     Pause(Choice),
-    /// Resume subtasks that were paused by a command or by an error, and wait until they are running
+    /// Resume a migration task that was paused by a command or an error, and wait until it is running on each selected source
     #[command(after_help = CHOICE_EXAMPLES)]
     Resume {
         #[command(flatten)]
@@ -118,16 +118,16 @@ pub(crate) enum TaskCommand {
         #[arg(long)]
         no_wait: bool,
     },
-    /// Skip the transaction that paused a subtask, or move the subtask to another position
+    /// Skip the failed transaction that paused a migration task, or continue from another position in the source
     #[command(after_help = SKIP_EXAMPLES)]
     Skip(SkipArgs),
-    /// Run your own SQL statements instead of the transaction that paused a subtask
+    /// Run your own SQL statements instead of the failed transaction that paused a migration task
     #[command(after_help = REPLACE_EXAMPLES)]
     Replace(ReplaceArgs),
-    /// Stop subtasks and delete them from the cluster; the copied data and the checkpoints are kept
+    /// Stop and delete a migration task on each selected source; the copied data and the saved progress (checkpoints) are kept
     #[command(after_help = CHOICE_EXAMPLES)]
     Stop(Choice),
-    /// Show each subtask's requested and actual stage (such as running or paused), its position and any error
+    /// Show the status of migration tasks on each source: the requested and actual state (such as running or paused), the position in the source, and any error
     #[command(after_help = CHOICE_EXAMPLES, visible_aliases = ["query-status", "list"])]
     Status(Choice),
 }
@@ -137,10 +137,10 @@ pub(crate) enum TaskCommand {
 pub(crate) struct Choice {
     /// The name of a migration task
     task: Option<String>,
-    /// Select only the subtasks of these sources
+    /// Select only these sources
     #[arg(short, long = "source", value_name = "SOURCE", value_delimiter = ',')]
     sources: Vec<String>,
-    /// Select only the subtasks on these workers
+    /// Select only the sources that are assigned to these workers
     #[arg(short, long = "worker", value_name = "WORKER", value_delimiter = ',')]
     workers: Vec<String>,
 }

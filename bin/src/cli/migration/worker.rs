@@ -35,7 +35,7 @@ pub(crate) enum WorkerCommand {
     /// List migration workers and their sources
     #[command(after_help = EXAMPLES)]
     List,
-    /// Remove an offline worker and its relay from the cluster; if the worker was still loading a dump of a file source, that load restarts on another worker
+    /// Remove an offline worker from the cluster, along with its relay (its local copy of a source's changes). If the worker was still making the initial copy of a file source, that copy restarts on another worker
     #[command(after_help = EXAMPLES, visible_alias = "offline")]
     Remove {
         /// The name of the worker
@@ -48,19 +48,19 @@ pub(crate) struct RunArgs {
     /// A unique name for the worker; always use the same name with the same data directory
     #[arg(long)]
     name: String,
-    /// The directory that all workers share; the paths of file sources and directory targets are relative to it
+    /// The directory that all workers share; the paths of the files that migrations read, and of the directories that they write to, are relative to it
     #[arg(long, value_name = "DIRECTORY")]
     shared_dir: PathBuf,
-    /// The local directory for the worker's dumps and relay log
+    /// The local directory in which the worker keeps copies of a source's existing data (dumps) and recent changes (the relay log)
     #[arg(long, value_name = "DIRECTORY")]
     data_dir: PathBuf,
     /// The lease duration; the worker stops all work if it cannot reach the masters for this long
     #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = parse_period)]
     lease: Duration,
-    /// The lease duration to use instead of --lease after you name this worker in `quorate relay start` [default: the value of --lease]
+    /// The lease duration to use instead of --lease after you name this worker in `quorate relay start`, which makes it keep a local copy of a source's changes [default: the value of --lease]
     #[arg(long, value_name = "DURATION", value_parser = parse_period)]
     relay_lease: Option<Duration>,
-    /// The maximum size of the relay log; the oldest data is deleted first
+    /// The maximum size of the worker's local copy of a source's recent changes (the relay log); the oldest data is deleted first
     #[arg(long, value_name = "SIZE", default_value = "1GiB", value_parser = parse_size)]
     relay_size: u64,
     /// Stop when stdin is closed

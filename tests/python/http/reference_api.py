@@ -57,6 +57,11 @@ curl -d '{"count": 1}' http://127.0.0.1:7701/v1/timestamps/allocate
 * An *attempt* is one execution of a task on an executor. A task gets a new attempt each time it is placed.
 * A *participant* is a proxy, writer or query node of a vector database. A *time tick* is a timestamp that shows how far
   a proxy has written rows, or how far a writer has read them.
+* A *JobMaster* is the process that coordinates a job of a [custom type](../guides/job-types.md), and starts the job's
+  *job workers* as child jobs. It runs on an executor, and is unrelated to the cluster's masters.
+* In a [data migration](../guides/data-migration.md), a *source* is a file or database server to copy from. A *subtask*
+  is the part of a migration task that copies one source. A *relay* is a local copy of a source's recent changes, which
+  a migration worker keeps on its disk.
 * At most one field of each `oneof` group can be set.
 * [`RefusalCode`](#v1refusalcode) lists the reasons for rejecting a request, with their gRPC status codes. The
   details of the gRPC status contain a [`Refusal`](#v1refusal) with this reason.

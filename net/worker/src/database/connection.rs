@@ -22,6 +22,8 @@ const PACKET_BYTES: usize = 256 * 1024;
 pub(super) const EMPTY_ENUMS: usize = 30_000;
 /// The most warnings of one statement that a server can list.
 const LISTED_WARNINGS: usize = 65_535;
+/// `ER_SPECIFIC_ACCESS_DENIED_ERROR`.
+const LACKS_PRIVILEGE: u16 = 1227;
 const SHOW_WARNINGS: &str = "SHOW WARNINGS";
 
 /// Rows are written as they are, and one that the target cannot hold is an error.
@@ -76,7 +78,7 @@ enum Flaw {
 
 impl Queued {
     /// `count` is that of its warnings, of which a server lists only the first.
-    fn flaw(&self, found: u64, count: usize, listed: Option<&[Warning]>) -> Option<Flaw> {
+    fn flaw(&self, sql: &[u8], found: u64, count: usize, listed: Option<&[Warning]>) -> Option<Flaw> {
         if self.must_find.is_some_and(|rows| rows != found) {
             return Some(Flaw::MissedRow);
         }
@@ -92,8 +94,11 @@ impl Queued {
         match cut.or_else(|| Warning::about_rows(listed, self.warnings?)) {
             Some(warning) => Some(Flaw::Warning(format!("the {warning}"))),
             // A session that is not strict only warns where it cuts a value.
-            None => (is_partial && (expected > 0 || !texts.is_empty()))
-                .then(|| Flaw::Warning("more warnings than it lists".to_owned())),
+            None if is_partial && (expected > 0 || (!texts.is_empty() && sql::may_have_padding(sql))) => {
+                let advice = "on MySQL, grant SESSION_VARIABLES_ADMIN so that it lists more";
+                Some(Flaw::Warning(format!("more warnings than it lists ({advice})")))
+            }
+            None => None,
         }
     }
 }
@@ -118,7 +123,13 @@ impl Connection {
         let mut conn = endpoint.connect().await?;
         let settings = endpoint.in_time(Settings::read(&mut conn)).await?;
 
-        let mut assignments = vec![format!("max_error_count = {LISTED_WARNINGS}")];
+        // MySQL requires a privilege for this, without which it lists 1,024 warnings.
+        match conn.query_drop(format!("SET max_error_count = {LISTED_WARNINGS}")).await {
+            Err(mysql_async::Error::Server(error)) if error.code == LACKS_PRIVILEGE => {}
+            other => other.map_err(|error| endpoint.failed(&error))?,
+        }
+
+        let mut assignments = Vec::new();
         for (name, value) in variables {
             if !sql::is_word(name) {
                 return Err(Error::Permanent(format!("session has {name:?}, which is no variable")));
@@ -292,8 +303,9 @@ impl Connection {
                 let lines = result.collect().await.map_err(|error| self.endpoint.failed(&error))?;
                 listed = Some(Vec::from_iter(lines.into_iter().map(warning)));
             }
-            flaw = flaw
-                .or_else(|| Some((statement.flaw(found, count, listed.as_deref())?, quoted(text(place)))));
+            flaw = flaw.or_else(|| {
+                Some((statement.flaw(text(place), found, count, listed.as_deref())?, quoted(text(place))))
+            });
         }
 
         self.modes = modes.filter(|_| flaw.is_none());

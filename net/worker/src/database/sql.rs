@@ -21,6 +21,12 @@ pub(super) fn push_string(sql: &mut Vec<u8>, charset: &str, bytes: &[u8]) {
     sql.push(b'\'');
 }
 
+/// Whether a literal from [`push_string`] in this statement may end in white space, which a server cuts with only a note. In
+/// UTF-16LE, a zero byte follows the space.
+pub(super) fn may_have_padding(statement: &[u8]) -> bool {
+    statement.windows(2).any(|pair| matches!(pair, [b' ' | b'\t'..=b'\r' | 0, b'\'']))
+}
+
 /// The character set in which a target gets the values of another. MySQL warns at each literal of utf8mb3, whose characters have
 /// the same bytes in utf8mb4. MariaDB does not warn, and may refuse a full value that it has to convert.
 pub(super) fn charset_for(target: Flavor, charset: &str) -> &str {
@@ -67,6 +73,22 @@ mod tests {
         let mut sql = Vec::new();
         push_string(&mut sql, "latin1", b"a'); \\'\xff\\");
         assert_eq!(sql, b"_latin1'a''); \\\\''\xff\\\\'");
+    }
+
+    #[test]
+    fn padding_is_found_in_every_encoding() {
+        for (value, is_padded) in [
+            (&b"a "[..], true),
+            (b"a\n", true),
+            (b"\0a\0 ", true),
+            (b"a\0 \0", true),
+            (b" a b", false),
+            (b"", false),
+        ] {
+            let mut sql = Vec::new();
+            push_string(&mut sql, "latin1", value);
+            assert_eq!(may_have_padding(&sql), is_padded, "{value:?}");
+        }
     }
 
     #[test]

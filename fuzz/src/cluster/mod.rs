@@ -23,7 +23,7 @@ use quorate_core::{
     agent::AgentInput,
     codec,
     command::FullCommand,
-    level::FEATURE_LEVEL,
+    level::SHIPPED_LEVEL,
     state::{ApplyContext, State},
     types::{Index, NodeId, Now, RequestKey, Time},
 };
@@ -174,7 +174,7 @@ impl World {
         // The first entry of a term is empty.
         for (index, entry) in (1..).zip(self.oracle.entries()).filter(|(_, entry)| !entry.is_empty()) {
             let proposal =
-                codec::decode_full(entry, FEATURE_LEVEL).expect("masters commit what they can read");
+                codec::decode_full(entry, SHIPPED_LEVEL).expect("masters commit what they can read");
             let reply =
                 state.apply_full(&ApplyContext { index: Index(index) }, proposal.clone()).released.reply;
             applied.extend(Some(proposal.command).filter(|command| is_applied(command, &reply)));
@@ -334,7 +334,14 @@ impl World {
             rounds += 1;
             assert!(rounds < 20_000, "somebody spins: at {:?} after {rounds} rounds", self.now.time);
         }
-        assert!(self.is_whole(), "20 s without a fault, and the cluster is not whole: {}", self.describe());
+
+        // A pending change may have committed meanwhile, and added a member that never starts.
+        let is_excused = self.oracle.members_change;
+        assert!(
+            is_excused || self.is_whole(),
+            "20 s without a fault, and the cluster is not whole: {}",
+            self.describe()
+        );
     }
 
     fn is_whole(&self) -> bool {

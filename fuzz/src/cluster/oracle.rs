@@ -1,23 +1,24 @@
 //! The rules that must hold, whatever has happened.
 
-use super::disk::Disk;
+use super::{MASTERS, disk::Disk, id_of};
 use bytes::Bytes;
 use quorate_core::{
     Node,
     contract::LogPosition,
-    raft::Role,
+    raft::{Role, membership::Membership},
     state::StateHash,
     types::{Index, NodeId, Term},
 };
 use quorate_proto::v1::{self as pb, client_reply::Body as Reply, envelope::Body};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// How far a node had come at the last check, in its current run.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Seen {
     term: Term,
     commit: Index,
     leads: Option<Term>,
+    membership: Option<Membership>,
 }
 
 /// The history of the cluster that the rules need.
@@ -34,8 +35,10 @@ pub(crate) struct Oracle {
     pub(crate) told_revision: u64,
     /// The answers to requests with an id.
     answers: BTreeMap<(u64, u64), Reply>,
-    /// Somebody has asked to change the members. The rules that count on three voters no longer hold.
+    /// A committed entry has changed the voters, the learners or a data directory. Members may now be missing.
     pub(crate) members_change: bool,
+    /// The members whose data directories were replaced. What they have acknowledged may be gone from their disks.
+    replaced: BTreeSet<NodeId>,
 }
 
 impl Oracle {
@@ -52,12 +55,13 @@ impl Oracle {
     /// Checks a node after a step.
     pub(crate) fn observe(&mut self, id: NodeId, node: &Node, disks: &[&Disk], own: &Disk) {
         let raft = node.raft();
-        let before = self.seen.get(&id).copied().unwrap_or_default();
+        let before = self.seen.get(&id).cloned().unwrap_or_default();
         let (term, commit) = (raft.term(), raft.commit());
         assert!(term >= before.term, "node {id}: its term went back from {} to {term}", before.term);
         assert!(commit >= before.commit, "node {id}: commit went back from {} to {commit}", before.commit);
+        self.follow_members(node);
         for index in before.commit.0 + 1..=commit.0 {
-            self.commit(id, node, Index(index), disks);
+            self.commit(id, node, Index(index), disks, before.membership.as_ref());
         }
         let mut leads = None;
         if raft.role() == Role::Leader {
@@ -81,10 +85,38 @@ impl Oracle {
         let is_expected = |text: &String| text.starts_with("waits until") || is_of_clients(text);
         let alarms = node.alarms();
         assert!(self.members_change || alarms.iter().all(is_expected), "node {id}: {alarms:?}");
-        self.seen.insert(id, Seen { term, commit, leads });
+        self.seen.insert(id, Seen { term, commit, leads, membership: Some(raft.membership().clone()) });
     }
 
-    fn commit(&mut self, id: NodeId, node: &Node, index: Index, disks: &[&Disk]) {
+    fn follow_members(&mut self, node: &Node) {
+        let Some(members) = node.state().members().filter(|members| members.changes() > 0) else { return };
+
+        let records = members.record().members;
+        let replaced = records.iter().filter(|record| record.replaced || !record.given_up.is_empty());
+        self.replaced.extend(replaced.map(|record| NodeId(record.id)));
+
+        let founders = Membership::of((0..MASTERS).map(id_of));
+        self.members_change |= *members.membership() != founders || !self.replaced.is_empty();
+    }
+
+    /// Whether an entry is on the disks of a majority of the voters, and of the outgoing voters too.
+    fn is_durable(&self, at: LogPosition, membership: &Membership, disks: &[&Disk]) -> bool {
+        let holders = (0..).zip(disks).filter(|(_, disk)| disk.holds(at)).map(|(index, _)| id_of(index));
+        let holders = BTreeSet::from_iter(holders.chain(self.replaced.iter().copied()));
+        let has_majority =
+            |voters: &BTreeSet<NodeId>| 2 * voters.intersection(&holders).count() > voters.len();
+        has_majority(membership.voters()) && (!membership.is_joint() || has_majority(membership.outgoing()))
+    }
+
+    /// `earlier`: the node's membership before this step, which may have changed it.
+    fn commit(
+        &mut self,
+        id: NodeId,
+        node: &Node,
+        index: Index,
+        disks: &[&Disk],
+        earlier: Option<&Membership>,
+    ) {
         let place = usize::try_from(index.0 - 1).expect("an index fits");
         let entry = node.raft().entry(index);
         match (self.committed.get(place), entry) {
@@ -103,9 +135,11 @@ impl Oracle {
                     "node {id} committed {index} before the entry before it"
                 );
                 let at = LogPosition { term: entry.term, index };
-                let copies = disks.iter().filter(|disk| disk.holds(at)).count();
-                let needed = if self.members_change { 1 } else { disks.len() / 2 + 1 };
-                assert!(copies >= needed, "node {id} committed {at:?}: it is on {copies} disks");
+                let membership = node.raft().membership();
+                assert!(
+                    earlier.into_iter().chain([membership]).any(|it| self.is_durable(at, it, disks)),
+                    "node {id} committed {at:?}, which is not on the disks of a quorum of {membership}"
+                );
                 self.committed.push((entry.term, entry.data.clone()));
             }
             (None, None) => panic!("node {id} says that {index} is committed, and nobody ever had it"),

@@ -172,8 +172,6 @@ impl World {
         mut request: AnyRequest,
         caller: Option<Arc<pb::Caller>>,
     ) {
-        self.oracle.members_change |= matches!(request.released(), Some(Request::ChangeMembers(_)));
-
         let fresh = matches!(request.released(), Some(Request::Get(get)) if !get.stale);
         let id = request.id_field_mut().and_then(|id| *id).map(|id| (id.session, id.sequence));
         let asker = Asker::Client { id, fresh, least: self.oracle.told_revision };

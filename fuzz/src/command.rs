@@ -2,7 +2,7 @@
 
 use crate::{choices::Choices, machine::Machine};
 use bytes::Bytes;
-use quorate_core::{codec, level::FEATURE_LEVEL};
+use quorate_core::{codec, level::SHIPPED_LEVEL};
 
 /// The first byte of an input that holds several entries, each after its length. No entry begins with it.
 pub(crate) const MANY: u8 = 0xFF;
@@ -37,7 +37,7 @@ fn repeat(choices: &mut Choices<'_>, mut step: impl FnMut(&mut Choices<'_>)) {
 }
 
 fn entry(machine: &mut Machine, bytes: &[u8]) {
-    if let Ok(proposal) = codec::decode_full(&Bytes::copy_from_slice(bytes), FEATURE_LEVEL) {
+    if let Ok(proposal) = codec::decode_full(&Bytes::copy_from_slice(bytes), SHIPPED_LEVEL) {
         machine.apply(proposal);
     }
 }

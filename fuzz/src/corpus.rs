@@ -545,5 +545,5 @@ fn cluster() -> Vec<Seed> {
 /// Where the files of a target's corpus are.
 #[must_use]
 pub fn folder(target: &str) -> std::path::PathBuf {
-    std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("corpus").join(target)
+    crate::home().join("corpus").join(target)
 }

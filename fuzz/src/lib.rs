@@ -53,6 +53,14 @@ pub use parsers::{
 };
 
 use quorate_core::types::ClusterId;
+use std::path::{Path, PathBuf};
+
+/// The folder `fuzz`. It is searched for, because the tests are built from the manifest in `tests/fuzz`.
+fn home() -> PathBuf {
+    let manifest = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let mut candidates = manifest.ancestors().map(|folder| folder.join("fuzz"));
+    candidates.find(|folder| folder.join("fuzz_targets").is_dir()).unwrap_or_else(|| manifest.to_owned())
+}
 
 /// A target, which panics when something is wrong.
 pub type Target = fn(&[u8]);

@@ -9,7 +9,7 @@ use quorate_core::{
     codec,
     command::{AddedCommand, Command, FullCommand, FullProposal, RequestId},
     contract::LeaseTimes,
-    level::{FEATURE_LEVEL, USERS_LEVEL},
+    level::{SHIPPED_LEVEL, USERS_LEVEL},
     state::{ApplyContext, State},
     types::{
         AttemptId, ClusterTime, Epoch, ExecutorId, Incarnation, LeaseId, NodeId, Revision, SessionId,
@@ -45,7 +45,7 @@ pub(crate) const OF_MASTERS: [(&str, Propose); 18] = [
     ("know-member", |_, _, it| Some(Command::KnowMember { node: NodeId(it.node()), storage: StorageId(it.number(4) + 1) }.into())),
     ("leave-joint", |_, _, _| Some(Command::LeaveJoint.into())),
     ("refuse-change", |_, _, _| Some(Command::RefuseChange { reason: "not now".to_owned() }.into())),
-    ("set-level", |_, _, it| Some(Command::SetLevel { level: FEATURE_LEVEL - it.number(FEATURE_LEVEL.into()) as u32 }.into())),
+    ("set-level", |_, _, it| Some(Command::SetLevel { level: SHIPPED_LEVEL - it.number(SHIPPED_LEVEL.into()) as u32 }.into())),
     ("raise-bound", |_, time, _| Some(Command::RaiseTimestampBound { until_ms: time.0 + 3_000 }.into())),
     ("clean-catalog", |_, _, _| Some(Command::CleanCatalog.into())),
     ("expire-keys", |_, _, _| Some(Command::ExpireKeyLeases.into())),
@@ -122,7 +122,7 @@ impl Machine {
 
             let mut machine = Machine { time: ClusterTime(1_000), ..Machine::default() };
             machine.propose(Command::FoundMembers { members: (1..=3).map(member).collect() }, None);
-            machine.propose(Command::SetLevel { level: FEATURE_LEVEL }, None);
+            machine.propose(Command::SetLevel { level: SHIPPED_LEVEL }, None);
             machine.ask(pb::OpenSessionRequest::default().into(), None);
             machine
         });
@@ -257,7 +257,7 @@ impl Machine {
 
     /// Applies an entry, and checks the state after it.
     pub(crate) fn apply(&mut self, proposal: FullProposal) -> Option<Reply> {
-        let again = codec::decode_full(&codec::encode_full(&proposal, FEATURE_LEVEL), FEATURE_LEVEL);
+        let again = codec::decode_full(&codec::encode_full(&proposal, SHIPPED_LEVEL), SHIPPED_LEVEL);
         assert!(again.as_ref() == Ok(&proposal), "{proposal:?} is {again:?} when it is read again");
 
         let mut twin = self.state.clone();

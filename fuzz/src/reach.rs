@@ -11,7 +11,7 @@ use quorate_core::{
     codec,
     command::{Command, FullCommand, FullProposal},
     contract::LeaseTimes,
-    level::{FEATURE_LEVEL, VERSION},
+    level::{SHIPPED_LEVEL, VERSION},
     types::ClusterTime,
 };
 use quorate_proto::{FILE_DESCRIPTOR_SET, v1 as pb};
@@ -69,7 +69,7 @@ pub fn all() -> BTreeSet<String> {
     // An entry without a payload is refused for that, unless its tag is refused first.
     let is_known = |tag: &u16| {
         let entry = Bytes::from([&[VERSION][..], &tag.to_le_bytes(), &[0; 4]].concat());
-        codec::decode_full(&entry, FEATURE_LEVEL).is_err_and(|error| !error.0.starts_with("command tag"))
+        codec::decode_full(&entry, SHIPPED_LEVEL).is_err_and(|error| !error.0.starts_with("command tag"))
     };
     // The upper half has only the tag that puts a digest in front of any command.
     let tags = (0..=u16::MAX / 2).filter(is_known).map(|tag| format!("tag {tag}"));
@@ -110,7 +110,7 @@ fn only_reads(field: &FieldDescriptor) -> bool {
 
 fn kinds(command: &FullCommand) -> Vec<String> {
     let entry =
-        codec::encode_full(&FullProposal::new(ClusterTime(0), 0, None, command.clone()), FEATURE_LEVEL);
+        codec::encode_full(&FullProposal::new(ClusterTime(0), 0, None, command.clone()), SHIPPED_LEVEL);
     let mut found = vec![format!("tag {}", u16::from_le_bytes([entry[1], entry[2]]))];
 
     // Each added command has a tag of its own.

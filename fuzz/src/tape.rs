@@ -78,7 +78,7 @@ pub(crate) fn recorded() -> (Vec<u8>, Vec<u8>) {
         log_bytes: quorate_core::contract::LogBytes::default(),
         snapshot_rate: 0,
         flow: FlowControl::default(),
-        level: quorate_core::level::FEATURE_LEVEL,
+        level: quorate_core::level::SHIPPED_LEVEL,
     };
     let (recovered, mut now) = (Recovered::default(), Now { time: Time(5), wall_ms: 6 });
     let mut bytes = Vec::new();

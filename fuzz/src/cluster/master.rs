@@ -56,7 +56,7 @@ fn config(node: NodeId, replaced: u64) -> Config {
         log_bytes: quorate_core::contract::LogBytes::default(),
         snapshot_rate: 0,
         flow: FlowControl::default(),
-        level: quorate_core::level::FEATURE_LEVEL,
+        level: quorate_core::level::SHIPPED_LEVEL,
     };
     config.validate().expect("it is valid");
     config

@@ -4,14 +4,12 @@ use super::{
     panics::{self, Panic},
     shrink,
 };
-use crate::Target;
+use crate::{Target, home};
 use std::{
     env, fs,
     path::{Path, PathBuf},
 };
 
-/// The folder of this crate.
-const HOME: &str = env!("CARGO_MANIFEST_DIR");
 /// The targets that need no feature. Their replay names none even if this build has it, because it makes the build much longer.
 const CORE_TARGETS: [&str; 4] = ["cluster", "command", "peer_message", "tape"];
 
@@ -27,7 +25,7 @@ pub(crate) struct Program {
 impl Program {
     /// Its failing inputs are saved where libFuzzer saves its own.
     pub(crate) fn new(name: &str, target: Target) -> Self {
-        Self { name: name.to_owned(), target, artifacts: Path::new(HOME).join("artifacts").join(name) }
+        Self { name: name.to_owned(), target, artifacts: home().join("artifacts").join(name) }
     }
 
     /// Tries an input. If it fails, it is saved under the name `label`, and the error is the report for the user.
@@ -54,7 +52,7 @@ impl Program {
             Err(error) => return unsaved(error),
         };
 
-        let manifest = shown(&Path::new(HOME).join("Cargo.toml"));
+        let manifest = shown(&home().join("Cargo.toml"));
         let features = if CORE_TARGETS.contains(&self.name.as_str()) { "" } else { " --features full" };
         format!(
             "{name}: {label} {panic}\n\n\
@@ -79,7 +77,7 @@ impl Program {
 
 /// A path as one word of a shell. It is relative if the user is in the root of the checkout.
 pub(super) fn shown(path: &Path) -> String {
-    let root = env::current_dir().ok().filter(|here| Path::new(HOME).parent() == Some(here));
+    let root = env::current_dir().ok().filter(|here| home().parent() == Some(here));
     let text = root.and_then(|root| path.strip_prefix(root).ok()).unwrap_or(path).to_string_lossy();
 
     if text.chars().all(|letter| letter.is_alphanumeric() || "/._-".contains(letter)) {

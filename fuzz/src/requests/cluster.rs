@@ -2,7 +2,7 @@
 
 use super::{Kind, Request, USERS, Variant};
 use pb::{change_users_request::Change as Users, member_change::Change as Members, new_limits::Of};
-use quorate_core::{level::FEATURE_LEVEL, limits::TOKEN_KEY_BYTES};
+use quorate_core::{level::SHIPPED_LEVEL, limits::TOKEN_KEY_BYTES};
 use quorate_proto::{etcd, v1 as pb};
 
 #[rustfmt::skip]
@@ -30,7 +30,7 @@ pub(super) const KINDS: &[Kind] = &[
     }),
     ("clear-alarm", |_, it| pb::ClearAlarmRequest { node: it.node() }.into()),
     ("disarm-alarm", |_, it| pb::DisarmAlarmRequest { request_id: None, node: it.number(4) }.into()),
-    ("hold-level", |_, it| pb::HoldLevelRequest { request_id: None, most: it.number(u64::from(FEATURE_LEVEL) + 1) as u32 }.into()),
+    ("hold-level", |_, it| pb::HoldLevelRequest { request_id: None, most: it.number(u64::from(SHIPPED_LEVEL) + 1) as u32 }.into()),
 
     ("add-user", |_, it| users(Users::AddUser(password(it)))),
     ("set-password", |_, it| users(Users::SetPassword(password(it)))),

@@ -2,7 +2,7 @@
 
 use super::{REPLAYED, kept};
 use crate::{corpus, reach};
-use std::{collections::BTreeSet, fs};
+use std::{collections::BTreeSet, env, fs};
 
 /// Most files of one corpus, and most bytes of one file.
 const FILES: usize = 40;
@@ -47,12 +47,15 @@ fn the_corpus_of_each_target_is_small_and_is_replayed() {
 fn the_corpus_holds_every_seed_as_it_is_made() {
     assert!(corpus::all() == corpus::all(), "seeds are the same each time");
     for (target, seeds) in corpus::all() {
+        if env::var_os("QUORATE_GOLDEN").is_some_and(|value| value == "write") {
+            for (name, bytes) in &seeds {
+                fs::write(corpus::folder(target).join(name), bytes).unwrap();
+            }
+        }
+
         let files = kept(target);
         // A seed of an older format is refused at its first bytes, and tries nothing.
         let stale = seeds.iter().find(|seed| !files.contains(seed)).map(|(name, _)| name);
-        assert!(
-            stale.is_none(),
-            "{target}: {stale:?} is not as it is made: see make-corpus in fuzz/README.md"
-        );
+        assert!(stale.is_none(), "{target}: {stale:?} is not as it is made: see fuzz/README.md");
     }
 }

@@ -1,25 +1,24 @@
 //! Every input that was ever kept, and some that nobody chose, without libFuzzer.
 //!
-//! These are tests of the library, because for a test in `tests/` cargo would link the program of every target.
+//! These are tests of the library, because for a test in `tests/` cargo would link the program of every target. The core's
+//! targets are tested in the build without the feature `full`, which is optimised.
 
 #[cfg(feature = "full")]
 mod corpus;
 
 use crate::{
     Target,
-    explore::{self, failure::Program, search},
+    explore::{self, failure::Program},
 };
-use std::{fs, path::Path, time::Duration};
+use std::fs;
 
 /// Random inputs for each target, and as many that are altered seeds.
 const INPUTS: u64 = 2_000;
 /// The same for the targets that make whole states, where an input takes a hundred times as long.
 const SLOW_INPUTS: u64 = 500;
-/// So many of the inputs that the README's command begins with are tried.
-const README_INPUTS: u64 = 50_000;
 
 fn kept(target: &str) -> Vec<(String, Vec<u8>)> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("corpus").join(target);
+    let folder = crate::home().join("corpus").join(target);
     let files = fs::read_dir(folder).expect("each target has a corpus");
     let read = |file: std::io::Result<fs::DirEntry>| {
         let path = file.expect("a folder can be read").path();
@@ -56,11 +55,11 @@ fn try_all(name: &str, target: Target) {
 
 /// Makes a test for each target, and lists their names.
 macro_rules! targets {
-    ($($name:ident $(if $feature:literal)?),*) => {
+    ($($name:ident if $build:meta),*) => {
         const REPLAYED: &[&str] = &[$(stringify!($name)),*];
 
         $(#[test]
-        $(#[cfg(feature = $feature)])?
+        #[cfg($build)]
         fn $name() {
             try_all(stringify!($name), crate::$name);
         })*
@@ -68,25 +67,32 @@ macro_rules! targets {
 }
 
 targets!(
-    authority if "full",
-    binlog if "full",
-    cluster,
-    command,
-    etcd_files if "full",
-    grpc if "full",
-    job_file if "full",
-    json_route if "full",
-    peer_message,
-    settings if "full",
-    snapshot if "full",
-    tape,
-    value if "full",
-    wal if "full"
+    authority if feature = "full",
+    binlog if feature = "full",
+    cluster if not(feature = "full"),
+    command if not(feature = "full"),
+    etcd_files if feature = "full",
+    grpc if feature = "full",
+    job_file if feature = "full",
+    json_route if feature = "full",
+    peer_message if not(feature = "full"),
+    settings if feature = "full",
+    snapshot if feature = "full",
+    tape if not(feature = "full"),
+    value if feature = "full",
+    wal if feature = "full"
 );
 
+#[cfg(not(feature = "full"))]
 #[test]
 fn the_first_inputs_of_the_command_in_the_readme_pass() {
-    match search::run(&Program::new("cluster", crate::cluster), 0..README_INPUTS, Duration::MAX) {
+    const README_INPUTS: u64 = 50_000;
+
+    match explore::search::run(
+        &Program::new("cluster", crate::cluster),
+        0..README_INPUTS,
+        std::time::Duration::MAX,
+    ) {
         Ok(tried) => assert_eq!(tried, README_INPUTS),
         Err(report) => panic!("{report}"),
     }

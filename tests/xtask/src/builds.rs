@@ -62,15 +62,6 @@ pub(crate) static TRACES: Step =
 pub(crate) static RELEASE: Step =
     build("build release", Load::Builds, || cargo("build --locked --release").run());
 
-/// The same, linked with the names of its functions.
-pub(crate) static SYMBOLS: Step = build("build symbols", Load::Builds, || {
-    cargo("rustc --locked --release --package quorate --bin quorate --target-dir")
-        .arg(target("symbols"))
-        .args(["--", "-Cstrip=debuginfo"])
-        .env("CARGO_BUILD_BUILD_DIR", target(""))
-        .run()
-});
-
 /// The sources and the program of the last release.
 pub(crate) static RELEASED: Step =
     Step { needs: &[HISTORY], ..build("build released", Load::Builds, build_released) };

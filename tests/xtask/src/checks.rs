@@ -1,7 +1,7 @@
 //! Stages that only compute: linters, seeds, planted bugs and the fuzz corpus.
 
 use crate::{
-    builds::{self, SIMULATED, SIMULATED_CRATES, planted_simulator, simulator},
+    builds::{self, SIMULATED, SIMULATED_CRATES, WORKSPACE_TESTS, planted_simulator, simulator},
     shell::{Outcome, Run as _, cargo, counted, files_in, root, target, words},
     suites::{self, TAPE_UNDER_A_BUG},
     tools,
@@ -57,7 +57,7 @@ pub(crate) fn lint() -> Outcome {
         words(tools::path("actionlint/bin/actionlint"), "-shellcheck= -pyflakes=")
             .args(files_in(&root().join(".github/workflows"), |_| true)?)
             .check("actionlint"),
-        clippy("--locked --workspace --features quorate/next-format,quorate/otel,quorate/fuzzing,quorate-net/fuzzing").check("clippy"),
+        clippy("--locked --workspace --features quorate/next-format,quorate/otel").check("clippy"),
         clippy("--locked --manifest-path fuzz/Cargo.toml --features full")
             .env("CARGO_TARGET_DIR", target(""))
             .check("clippy of fuzz"),
@@ -73,9 +73,14 @@ pub(crate) fn lint_simulated() -> Outcome {
 }
 
 pub(crate) fn fuzz(filter: &[String]) -> Outcome {
-    cargo("test --locked --manifest-path fuzz/Cargo.toml --features full --lib --")
+    cargo(WORKSPACE_TESTS).args(["--test", "fuzz", "--"]).args(filter).run()
+}
+
+/// The targets that need only the core, which the simulator's build has optimised.
+pub(crate) fn fuzz_core(filter: &[String]) -> Outcome {
+    builds::simulated_tests("test --package quorate-fuzz-tests --no-default-features --test fuzz")
+        .arg("--")
         .args(filter)
-        .env("CARGO_TARGET_DIR", target(""))
         .run()
 }
 

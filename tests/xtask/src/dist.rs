@@ -7,6 +7,8 @@ use crate::{
 use std::{env::consts::ARCH, fs, path::Path};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
+/// The size limit of an optimised binary without its symbols. The binary itself keeps them, for readable backtraces.
+const STRIPPED_BYTES: u64 = 44_000_000;
 
 /// `cargo xtask dist [TAG]`.
 pub(crate) fn make(tag: Option<&str>) -> Outcome {
@@ -16,7 +18,28 @@ pub(crate) fn make(tag: Option<&str>) -> Outcome {
 
     step::run_here(tools::CARGO_DEB.name, &[])?;
     cargo("build --locked --profile dist").run()?;
-    pack(&target("dist/quorate"), &target("debian"))
+    let program = target("dist/quorate");
+    check_size(&program)?;
+    pack(&program, &target("debian"))
+}
+
+/// Checks that a binary has its function names, and that the rest of it is within [`STRIPPED_BYTES`].
+pub(crate) fn check_size(program: &Path) -> Outcome {
+    if !words("nm", "--demangle").arg(program).read()?.contains("quorate_core::node::") {
+        return Err(format!("{} has no function names, which backtraces need", program.display()));
+    }
+
+    let stripped = program.with_extension("stripped");
+    words("strip", "-o").arg(&stripped).arg(program).run()?;
+    let bytes = fs::metadata(&stripped).map_err(at(&stripped))?.len();
+    fs::remove_file(&stripped).map_err(at(&stripped))?;
+
+    let size = format!("{} has {bytes} bytes without its symbols", program.display());
+    if bytes > STRIPPED_BYTES {
+        return Err(format!("{size}: at most {STRIPPED_BYTES} are allowed"));
+    }
+    println!("{size}");
+    Ok(())
 }
 
 /// Makes the files of a program that is built, in the directory `output`.

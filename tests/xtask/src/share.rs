@@ -1,7 +1,7 @@
 //! Which share of `net` the simulated build leaves out. The compiler's own lists of sources say what that build has.
 
 use crate::{
-    builds::simulated_tests,
+    builds::{STACK_TESTS, only_tests, simulated_tests},
     shell::{Outcome, Run as _, at, counted, files_in, root},
 };
 use std::{
@@ -58,7 +58,7 @@ pub(crate) fn print() -> Outcome {
 /// The sources of the libraries in the simulated build, from the root of the checkout.
 fn simulated_files() -> Outcome<BTreeSet<PathBuf>> {
     let messages =
-        simulated_tests("test").args(["--no-run", "--test", "*", "--message-format", "json"]).read()?;
+        simulated_tests("test --no-run --message-format json").args(only_tests(&STACK_TESTS)).read()?;
     let mut files = BTreeSet::new();
 
     for (library, _) in LIBRARIES {

@@ -2,7 +2,7 @@
 
 use crate::{
     api,
-    builds::{HISTORY, NEXT, PLANTED, RELEASE, RELEASED, SHIPPED, SIMULATOR, SYMBOLS, TESTS, TRACES},
+    builds::{HISTORY, NEXT, PLANTED, RELEASE, RELEASED, SHIPPED, SIMULATOR, TESTS, TRACES},
     checks, coverage,
     needs::{
         self, APT, CHROMEDRIVER, CHROMIUM, CLIPPY, DPKG, ENGINES, EXT4, FAKETIME, IP, Need, OPENSSL, QEMU,
@@ -61,7 +61,7 @@ const ALONE: &[Need] = &[Need::Namespaces, IP];
 const SYSTEM: &[Need] = &[Need::Root, IP, EXT4, SYSTEMD];
 
 #[rustfmt::skip]
-pub(crate) static STAGES: [Stage; 45] = [
+pub(crate) static STAGES: [Stage; 46] = [
     Stage { tier: QUICK, about: "`cargo test --workspace`: unit, property, scenario and layout tests, seeds, processes on loopback",
         step: Step { name: "unit", load: Crowds, needs: &[], after: &[&TESTS], action: Filtered(suites::unit) } },
 
@@ -71,14 +71,16 @@ pub(crate) static STAGES: [Stage; 45] = [
         step: Step { name: "format", load: Waits, needs: &[RUSTFMT], after: &[&PYTHON], action: Call(checks::format) } },
     Stage { tier: CI, about: "clippy, ruff, eslint and actionlint; the types of the examples and of the dashboard",
         step: Step { name: "lint", load: Builds, needs: &[CLIPPY], after: &[&PYTHON, &NODE, &ACTIONLINT], action: Call(checks::lint) } },
-    Stage { tier: CI, about: "the fuzz corpus, and inputs made from it",
-        step: Step { name: "fuzz", load: Builds, needs: &[], after: &[], action: Filtered(checks::fuzz) } },
+    Stage { tier: CI, about: "the fuzz targets of parsers and files: their corpus, and mutations of it",
+        step: Step { name: "fuzz", load: Builds, needs: &[], after: &[&TESTS], action: Filtered(checks::fuzz) } },
     Stage { tier: CI, about: "seeds of the real driver, storage and services on madsim",
         step: Step { name: "sim-stack", load: Simulates, needs: &[], after: &[&SIMULATOR], action: Call(checks::sim_stack) } },
     Stage { tier: CI, about: "prints the files of net that the simulated build leaves out, and their share",
         step: Step { name: "share", load: Simulates, needs: &[], after: &[&SIMULATOR], action: Call(share::print) } },
     Stage { tier: CI, about: "seeds of the core: rules, saved plans, determinism, tapes, latencies",
         step: Step { name: "sim", load: Simulates, needs: &[], after: &[&SIMULATOR], action: Call(checks::sim) } },
+    Stage { tier: CI, about: "the fuzz targets of the core: their corpus, mutations of it, and 50,000 random inputs",
+        step: Step { name: "fuzz-core", load: Simulates, needs: &[], after: &[&SIMULATOR], action: Filtered(checks::fuzz_core) } },
     Stage { tier: CI, about: "clippy on the build for madsim",
         step: Step { name: "lint-sim", load: Simulates, needs: &[CLIPPY], after: &[], action: Call(checks::lint_simulated) } },
     Stage { tier: CI, about: "a data migration with real workers and files; the routes of DM",
@@ -139,7 +141,7 @@ pub(crate) static STAGES: [Stage; 45] = [
     Stage { tier: LONG, about: "the core applies the logs of 2,000 fresh seeds of the last release as that did",
         step: Step { name: "replay", load: Simulates, needs: &[HISTORY], after: &[&SIMULATOR], action: Call(replay::fresh_logs) } },
     Stage { tier: LONG, about: "counts instructions, allocations, copies and system calls of requests, and holds them to their ceilings",
-        step: Step { name: "counts", load: Crowds, needs: ALONE, after: &[&SYMBOLS, &PYTHON, &VALGRIND], action: Filtered(suites::counts) } },
+        step: Step { name: "counts", load: Crowds, needs: ALONE, after: &[&RELEASE, &PYTHON, &VALGRIND], action: Filtered(suites::counts) } },
 
     Stage { tier: None, about: "all end-to-end tests, those of `unit` and of `system`",
         step: Step { name: "e2e", load: Crowds, needs: SYSTEM, after: &[&TESTS, &SHIPPED, &NEXT], action: Filtered(suites::e2e) } },
@@ -182,6 +184,19 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn the_jobs_of_the_workflow_run_each_stage_of_the_tier_ci_once() {
+        let workflow = fs::read_to_string(root().join(".github/workflows/tests.yml")).unwrap();
+        let jobs = workflow.lines().filter_map(|line| line.trim().strip_prefix("stages: "));
+        let mut listed = Vec::from_iter(jobs.flat_map(|line| line.split(' ')));
+        let mut expected =
+            Vec::from_iter(STAGES.iter().filter(|stage| stage.answers_to("ci")).map(|stage| stage.step.name));
+        listed.sort_unstable();
+        expected.sort_unstable();
+
+        assert_eq!(listed, expected);
     }
 
     #[test]

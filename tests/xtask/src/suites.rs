@@ -9,8 +9,6 @@ use crate::{
 };
 use std::{env, fs, path::Path, process::Command};
 
-/// The size that the program of a release stays under.
-const RELEASE_BYTES: u64 = 40_000_000;
 /// The one end-to-end test that needs the simulator with planted bugs.
 pub(crate) const TAPE_UNDER_A_BUG: &str = "differs_under_a_planted_bug";
 
@@ -34,10 +32,8 @@ pub(crate) fn optimised(filter: &[String]) -> Outcome {
     let program = target("release/quorate");
     all_end_to_end(&program, filter)?;
 
-    let bytes = fs::metadata(&program).map_err(at(&program))?.len();
-    let too_large = format!("{} has {bytes} bytes: at most {RELEASE_BYTES} are allowed", program.display());
     if filter.is_empty() {
-        counted("the size of the program", if bytes <= RELEASE_BYTES { Ok(()) } else { Err(too_large) })?;
+        counted("the size of the program", dist::check_size(&program))?;
     }
     Ok(())
 }
@@ -84,9 +80,7 @@ pub(crate) fn performance(options: &[String]) -> Outcome {
 }
 
 pub(crate) fn counts(options: &[String]) -> Outcome {
-    measurement("counts.py", options)
-        .env("QUORATE_BIN", target("symbols/release/quorate"))
-        .check("the counts of requests")
+    measurement("counts.py", options).check("the counts of requests")
 }
 
 pub(crate) fn compare(options: &[String]) -> Outcome {

@@ -26,7 +26,7 @@ pub(crate) fn print(request: &Request, reports: &Reports) -> Outcome {
     }
 
     let processor = Duration::from_secs(steps.iter().map(|report| report.tally.processor_seconds).sum());
-    println!("\n==== summary: {}, and {} of a processor", minutes(reports.took), minutes(processor));
+    println!("\n==== summary: {}, and {} of CPU time", minutes(reports.took), minutes(processor));
     steps.iter().for_each(print_row);
 
     let skips = tests_that_never_ran(steps);
@@ -71,7 +71,7 @@ fn print_row(report: &Report) {
         Verdict::Skipped(why) => ("SKIPPED", why.clone()),
     };
 
-    let times = format!("{:>5} s, {:>5} s of a processor", took.as_secs(), tally.processor_seconds);
+    let times = format!("{:>5} s, {:>5} s of CPU time", took.as_secs(), tally.processor_seconds);
     println!("{}", format!("  {word:<8} {:<25} {times}  {remark}", step.name).trim_end());
 }
 

@@ -12,7 +12,7 @@ permissions:
 jobs:
   long:
     runs-on: ubuntu-latest
-    timeout-minutes: 180
+    timeout-minutes: 240
     container:
       # Debian's etcd, Prometheus, MariaDB and Go are those that the tests and the manual name.
       image: rust:1.95-bookworm
@@ -24,7 +24,8 @@ jobs:
         stages:
           - optimised leases package cgroups counts
           - bugs noticed timeline
-          - seeds properties
+          - seeds
+          - properties
           - kubernetes mariadb runbooks dashboard traces containers
           - interfaces api replay
     steps:

@@ -17,33 +17,47 @@ permissions:
   contents: read
 
 jobs:
+  # Each job needs only one build of the simulator. Its limit is about twice what it needs on two 2 GHz cores without a cache.
   fixed:
+    name: fixed (${{ matrix.name }})
     if: github.event_name == 'pull_request' || github.event_name == 'push'
     runs-on: ubuntu-latest
-    timeout-minutes: 60
+    timeout-minutes: ${{ matrix.minutes }}
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - name: core
+            minutes: 120
+            run: |
+              cargo sim run --seeds 0..20000 --duration 5..15 --all-marks --all-rules --junit core.xml --keep kept.jsonl
+              cargo sim latency --ceilings --seeds 0..30
+          - name: stack
+            minutes: 90
+            run: cargo sim-stack run --seeds 0..200 --junit stack.xml --keep kept.jsonl
+          - name: planted-core
+            minutes: 120
+            run: cargo planted sim bugs --gate
+          - name: planted-stack
+            minutes: 120
+            run: cargo planted sim-stack bugs --gate
+          # Unless a bug is switched on, the copy with the planted bugs must behave like the sources.
+          - name: planted-copy
+            minutes: 90
+            run: for seed in 0 1 2 3; do real=$(cargo sim hash $seed); test "$real" = "$(cargo planted sim hash $seed)"; done
     steps:
       - uses: actions/checkout@v4
-      - uses: actions/cache@v4
+      - uses: Swatinem/rust-cache@v2
         with:
-          path: |
-            ~/.cargo/registry
-            target
-            target-sim
-          key: seeds-${{ runner.os }}-${{ hashFiles('Cargo.lock') }}
-      - name: Core level
-        run: cargo sim run --seeds 0..20000 --duration 5..15 --all-marks --all-rules --junit core.xml --keep kept.jsonl
-      - name: The copy in which bugs can be planted runs as the sources do
-        run: for seed in 0 1 2 3; do test "$(cargo sim hash $seed)" = "$(cargo planted sim hash $seed)"; done
-      - name: Stack level
-        run: cargo sim run --level stack --seeds 0..200 --junit stack.xml --keep kept.jsonl
-      - name: Planted bugs
-        run: cargo planted sim bugs --gate && cargo planted sim-stack bugs --gate
-      - name: Failover, jobs and moved tasks
-        run: cargo sim latency --ceilings --seeds 0..30
+          key: ${{ matrix.name }}
+          workspaces: |
+            . -> target
+            . -> target-sim
+      - run: ${{ matrix.run }}
       - if: always()
         uses: actions/upload-artifact@v4
         with:
-          name: seeds
+          name: seeds-${{ matrix.name }}
           if-no-files-found: ignore
           path: |
             repro/
@@ -63,6 +77,12 @@ jobs:
         shard: [1, 2, 3, 4]
     steps:
       - uses: actions/checkout@v4
+      - uses: Swatinem/rust-cache@v2
+        with:
+          key: ${{ matrix.level }}
+          workspaces: |
+            . -> target
+            . -> target-sim
       - name: New seeds
         env:
           LEVEL: ${{ matrix.level }}

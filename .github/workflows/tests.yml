@@ -13,15 +13,29 @@ jobs:
   # The two commands of the README, as a new user runs them: no root, no cache, nothing installed.
   quick:
     runs-on: ubuntu-latest
-    timeout-minutes: 30
+    timeout-minutes: 60
     steps:
       - uses: actions/checkout@v4
       - run: cargo run -- demo
       - run: cargo test --workspace
 
+  # Stages that share a build share a job. Each limit is about twice what the job needs on two 2 GHz cores without a cache.
   ci:
+    name: ci (${{ matrix.name }})
     runs-on: ubuntu-latest
-    timeout-minutes: 60
+    timeout-minutes: 90
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - name: lints
+            stages: format lint lint-sim
+          - name: tests
+            stages: unit system fuzz
+          - name: simulator
+            stages: sim sim-stack fuzz-core share
+          - name: clients
+            stages: sources databases security etcd election http jobs task-users released dependencies
     container:
       # Debian's etcd, Prometheus, MariaDB and Go are those that the tests and the manual name.
       image: rust:1.95-bookworm
@@ -33,11 +47,17 @@ jobs:
         with:
           node-version: 22
       - uses: mamba-org/setup-micromamba@v2
-      - run: .ci/run
+      - uses: Swatinem/rust-cache@v2
+        with:
+          key: ${{ matrix.name }}
+          workspaces: |
+            . -> target
+            . -> target-sim
+      - run: .ci/run ${{ matrix.stages }}
       - if: always()
         uses: actions/upload-artifact@v4
         with:
-          name: ci
+          name: ci-${{ matrix.name }}
           path: |
             target/logs/
             repro/

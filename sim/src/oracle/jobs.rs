@@ -19,7 +19,7 @@ use quorate_core::{
     level::{SAFEGUARDS_LEVEL, V2_LEVEL},
     limits::REFUSED_WAIT_MS,
     state::{Applied, RecordKey, State},
-    types::{AttemptId, Epoch, ExecutorId, Index, JobId, SessionId, TaskKey, Term},
+    types::{AttemptId, Epoch, ExecutorId, Index, JobId, TaskKey, Term},
 };
 use quorate_proto::v1::{self as pb, AttemptEnd, JobState, TaskState};
 use std::collections::{BTreeMap, BTreeSet};
@@ -85,8 +85,6 @@ pub struct Jobs {
     tasks: BTreeMap<TaskKey, pb::Task>,
     /// The tasks that are being stopped at their time limit.
     overdue: BTreeSet<TaskKey>,
-    /// Requests that were refused because the job existed.
-    told: BTreeSet<(SessionId, u64)>,
     cancels: BTreeMap<JobId, Cancel>,
     retention: JobRetention,
     leadership: Leadership,
@@ -191,11 +189,13 @@ impl Jobs {
                 format!("entry {index} creates job {id}, which is there and {before:?}")
             });
         }
+
+        // An entry whose request id was used before gets the earlier response. Below level 11, that may be the response
+        // to a different request.
+        let own_refusal = refusal(&applied.reply).filter(|_| applied.reply.index == index.0);
         if let Command::SubmitJob { id: Some(id), .. } = &proposal.command
-            && let Some(refusal) = refusal(&applied.reply)
+            && let Some(refusal) = own_refusal
             && refusal.code() == pb::RefusalCode::AlreadyExists
-            // A repetition gets the answer of the first request.
-            && proposal.request.is_some_and(|id| self.told.insert((id.session, id.sequence)))
         {
             let before = self.job_now(id.as_str());
             ledger.hold(Rule::OneCreate, before.is_some(), || {
@@ -203,8 +203,7 @@ impl Jobs {
             });
         }
         if let Command::DeleteJob { id } = &proposal.command
-            && let Some(refusal) = refusal(&applied.reply)
-            && proposal.request.is_some_and(|id| self.told.insert((id.session, id.sequence)))
+            && let Some(refusal) = own_refusal
         {
             let before = self.job_now(id.as_str());
             let holds = match refusal.code() {

@@ -58,7 +58,7 @@ pub(super) enum ExecutorCommand {
     /// Allow a drained or removed executor to run tasks again
     #[command(after_help = EXAMPLES)]
     Undrain {
-        /// Name or ID of the executor; for an offline executor, use the last ID that it had
+        /// Name or ID of the executor. An executor gets a new ID whenever it registers; if it is offline, use its most recent ID
         #[arg(value_name = "EXECUTOR")]
         executor: Wanted,
     },

@@ -184,7 +184,7 @@ pub(super) struct LoadArgs {
     /// Access the keys sequentially instead of randomly
     #[arg(long)]
     in_order: bool,
-    /// Use keys with this prefix, and keep them afterwards. With this flag, read benchmarks expect the keys to exist already [default: a new
+    /// Use keys with this prefix, and do not delete them at the end. For a benchmark that reads keys, the keys must already exist [default: a new
     /// prefix]
     #[arg(long, value_name = "TEXT", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     prefix: Option<String>,

@@ -22,7 +22,7 @@ const READS: usize = 16;
 pub(crate) struct LogsArgs {
     /// ID of the job
     pub(super) id: String,
-    /// Number of the task whose output to print [default: all tasks if the job runs on every executor, has scheduled runs or steps, or has started child jobs; otherwise task 0]
+    /// Print the output of this task number. The default is task 0. For a job that runs on every executor, or that has scheduled runs, steps or child jobs, the default is all tasks
     #[arg(long, value_name = "NUMBER")]
     task: Option<u32>,
     /// Print the output of all tasks, and prefix each line with its task number
@@ -34,7 +34,7 @@ pub(crate) struct LogsArgs {
     /// Include the output of earlier attempts (starts of the task), and prefix each line with the number that identifies its attempt (the epoch)
     #[arg(long, conflicts_with = "epoch")]
     attempts: bool,
-    /// Print only this many lines from the end of the output, for each start of a task
+    /// Print only this many final lines of each attempt (each run of a task)
     #[arg(long, short = 'n', value_name = "NUMBER")]
     tail: Option<u32>,
     /// Keep printing new output, across task restarts, until the job ends

@@ -57,7 +57,7 @@ pub(crate) struct RunArgs {
     /// The lease duration; the worker stops all work if it cannot reach the masters for this long
     #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = parse_period)]
     lease: Duration,
-    /// The lease duration to use instead of --lease after you name this worker in `quorate relay start`, which makes it keep a local copy of a source's changes [default: the value of --lease]
+    /// Lease duration while this worker runs a relay, a local copy of a source's changes (see `quorate relay start`) [default: the value of --lease]
     #[arg(long, value_name = "DURATION", value_parser = parse_period)]
     relay_lease: Option<Duration>,
     /// The maximum size of the worker's local copy of a source's recent changes (the relay log); the oldest data is deleted first

@@ -117,9 +117,10 @@ def test_slow_readers_unfinished_requests_and_floods_fit_under_a_cap() -> None:
         cluster.start(program=("prlimit", f"--data={CAP}", PROGRAM))
         cluster.enable("ann", "bob")
         cluster("limit set users --memory 32MiB")
+        cluster.https("ann")("/v3/kv/put", {"key": b64("ann"), "value": b64("x" * MIB)})
+        # A master closes a connection that sends nothing in its first 3 s, so this one is used at once.
         master, bob = cluster.first, cluster.https("bob")
-        for name in ("ann", "bob"):
-            cluster.https(name)("/v3/kv/put", {"key": b64(name), "value": b64("x" * MIB)})
+        bob("/v3/kv/put", {"key": b64("bob"), "value": b64("x" * MIB)})
 
         def survived(greedy: Greedy, least: int = 7 * MIB) -> None:
             wait_until(f"her share of {method}", lambda: master.metric("quorate_client_memory_bytes") >= least)

@@ -38,6 +38,8 @@ def test_masters_move_to_other_addresses_even_the_last_one() -> None:
         cluster("member update 3 --peer 10.0.0.3:7712 --client 10.0.0.3:7711")
         third.edit('"10.0.0.3:7702", client = "10.0.0.3:7701"', '"10.0.0.3:7712", client = "10.0.0.3:7711"')
         third.start()
+        # The leader rejects the removal until it has heard from master 3, which this read waits for.
+        cluster("kv get kept --endpoints 10.0.0.3:7711")
         cluster.as_written("member remove 2")
         cluster.machines[2].stop()
         cluster("member remove 1")

@@ -1,6 +1,6 @@
 //! The rules that must hold, whatever has happened.
 
-use super::{MASTERS, disk::Disk, id_of};
+use super::{disk::Disk, id_of};
 use bytes::Bytes;
 use quorate_core::{
     Node,
@@ -35,7 +35,7 @@ pub(crate) struct Oracle {
     pub(crate) told_revision: u64,
     /// The answers to requests with an id.
     answers: BTreeMap<(u64, u64), Reply>,
-    /// A committed entry has changed the voters, the learners or a data directory. Members may now be missing.
+    /// A membership change is committed. Members may now be missing, and a founder that is still empty must join.
     pub(crate) members_change: bool,
     /// The members whose data directories were replaced. What they have acknowledged may be gone from their disks.
     replaced: BTreeSet<NodeId>,
@@ -94,9 +94,7 @@ impl Oracle {
         let records = members.record().members;
         let replaced = records.iter().filter(|record| record.replaced || !record.given_up.is_empty());
         self.replaced.extend(replaced.map(|record| NodeId(record.id)));
-
-        let founders = Membership::of((0..MASTERS).map(id_of));
-        self.members_change |= *members.membership() != founders || !self.replaced.is_empty();
+        self.members_change = true;
     }
 
     /// Whether an entry is on the disks of a majority of the voters, and of the outgoing voters too.

@@ -8,6 +8,8 @@ pub const MILLION: u64 = 1_000_000;
 
 /// The purpose of the draws that decide whether a client forks.
 pub(crate) const FORK: u64 = 110;
+/// The purpose of the draws for masters that return after a recovery.
+pub(crate) const OLD_MASTERS: u64 = 111;
 
 /// The purposes of draws. Draws for different purposes are independent. This enum is released: a new purpose is a constant
 /// of this file, from 100 on, for `draw_for`.

@@ -22,7 +22,7 @@ use quorate_core::{
     tape::TapeWriter,
     types::{CallKey, ClusterId, Index, NodeId, RequestKey, StorageId, Term, WriteId},
 };
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Added to the storage id of a directory each time it is emptied.
@@ -142,6 +142,8 @@ pub struct Master {
     pub outside: bool,
     /// The highest feature level that its program knows.
     pub program: u32,
+    /// What its directory says about its history. Only that of a restored or recovered cluster is kept.
+    pub(crate) provenance: Option<Box<v2::Provenance>>,
     held_added: HeldAdded<FullInput>,
     next_request: u64,
 }
@@ -201,6 +203,7 @@ impl Master {
             broken: None,
             outside: false,
             program: plan.program(usize::from(place)),
+            provenance: None,
             held_added: HeldAdded::new(),
             next_request: 0,
         }

@@ -152,7 +152,7 @@ pub(crate) fn of_input(input: &FullInput) -> Cow<'_, Input> {
                 None => Input::Request { key: *key, request },
             })
         }
-        // Only the tapes of real masters have these.
+        // These promise nothing.
         FullInput::History(_) | FullInput::Provenance(_) => Cow::Owned(Input::Peer(Box::default())),
         other => unreachable!("no oracle knows the input {other:?}"),
     }

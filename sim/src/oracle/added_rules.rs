@@ -62,6 +62,7 @@ added_rules! {
     ValuesPurged = "G6 no value file keeps a compacted value after a defragmentation" within DamageFound,
     ReuseRefused = "G5 a different change with a used request id is refused" within AppliedOnce,
     SlowButSteady = "L13 slow disks and links cost no leader and no lease" within Liveness,
+    OldFenced = "G1 old masters are fenced after a recovery, and the new cluster is not" within NoVoteWiped,
 }
 
 /// Any rule.

@@ -33,6 +33,8 @@ pub(crate) struct Settings {
     pub(crate) fork_percent: u8,
     /// On the core level, whether a disk does one sync at a time, which all waiting writes share. Otherwise syncs overlap.
     pub(crate) serial_syncs: bool,
+    /// On the core level, whether the masters of a cluster that was given up return after its recovery.
+    pub(crate) old_masters_return: bool,
 }
 
 impl Settings {
@@ -52,6 +54,7 @@ impl Settings {
         clients_roam: false,
         fork_percent: 0,
         serial_syncs: false,
+        old_masters_return: false,
     };
 
     /// These settings, with the values of those that a saved plan names. It need not name all, because it may be older than some.

@@ -1,6 +1,6 @@
 //! Events of masters: starts, writes, messages, answers and crashes. Their steps are in `steps`.
 
-use super::{World, describe};
+use super::{World, describe, stray};
 use crate::{
     disk::StoredSnapshot,
     draw::{Purpose, again, draw, within},
@@ -18,6 +18,7 @@ use prost::Message;
 use quorate_core::{
     FullInput, FullOutput, Input, Node, Output,
     contract::{Lane, LogPosition, Snapshot, StopReason},
+    level::HISTORIES_LEVEL,
     point::Failpoint,
     raft::Role,
     tape::{StartRef, TapeWriter},
@@ -88,6 +89,10 @@ impl World {
         self.mark(1, place, run, &[]);
         self.line(Endpoint::Master(place), "start", || format!("run {run}"));
         self.stepped(at);
+        let master = &self.masters[at];
+        if let Some(stored) = master.provenance.clone().filter(|_| master.program >= HISTORIES_LEVEL) {
+            self.step_master(at, FullInput::Provenance(stored));
+        }
         self.started_from_older(at);
         for (_, point, _) in self.masters[at].points.clone() {
             self.switch_point(at, point);
@@ -406,6 +411,10 @@ impl World {
         }
         if self.masters[at].node.is_none() {
             return self.stray_hears(to, bytes);
+        }
+        if !self.old_masters.is_empty() && self.masters[usize::from(from)].outside {
+            self.mark(6, to, u64::from(from), &bytes);
+            return self.hears_old_master(at, stray::as_input(bytes));
         }
         let (envelope, added) = match Either::<pb::Envelope, v2::Envelope>::decode(bytes) {
             Ok(Either::Released(envelope)) => (envelope, None),

@@ -16,6 +16,7 @@ mod latency;
 mod masters;
 pub(crate) mod members;
 mod network_faults;
+mod old_masters;
 mod processes;
 mod programs;
 pub mod recoverable;
@@ -141,7 +142,10 @@ pub struct World {
     /// The machines that are repaired at the end, once that is decided.
     core: Option<CorePlan>,
     settling: bool,
-    stray: Option<stray::Stray>,
+    /// The founder that has bootstrapped again, and the run of the real one after which it has started.
+    stray: Option<(u64, stray::Stray)>,
+    /// For each place the master of the old cluster that runs there; empty until they return.
+    old_masters: Vec<Option<Box<old_masters::OldMaster>>>,
     /// How many clusters were given up.
     recoveries: u32,
     /// In a plan with users, the caller of all who do not log in.
@@ -238,6 +242,7 @@ impl World {
             core: None,
             settling: false,
             stray: None,
+            old_masters: Vec::new(),
             recoveries: 0,
             root: crate::users::root(&plan),
             looked_back: None,

@@ -20,8 +20,11 @@ use quorate_core::{
     state::{RecoverySource, RestoreParams, RestoredCluster},
     types::{Index, StorageId, Term},
 };
-use quorate_proto::v1 as pb;
-use quorate_proto::v1::ClientReply;
+use quorate_proto::{
+    message,
+    v1::{self as pb, ClientReply},
+    v2,
+};
 use std::collections::BTreeSet;
 
 /// The data for a new cluster, and its origin.
@@ -258,6 +261,10 @@ impl World {
         let writes = master.disk.writes;
         master.disk = Disk { image, writes, ..Disk::default() };
         master.storage = StorageId(master.storage.0 + WIPED_STORAGE);
+        if self.settings.old_masters_return {
+            let ancestors = vec![CLUSTER.0, master.cluster.0];
+            master.provenance = Some(Box::new(message!(v2::Provenance { ancestors: ancestors })));
+        }
         master.cluster = heir.cluster;
         (master.wiped, master.rolled, master.broken) = (false, false, None);
         master.caught = 0;

@@ -235,7 +235,7 @@ impl World {
             .or_else(|| self.unknown_level())
             .or_else(|| self.uncollected())
             .or_else(|| self.leftover(open.is_empty()));
-        let changing = self.changing().or_else(|| self.level_due());
+        let changing = self.old_masters_return().or_else(|| self.changing()).or_else(|| self.level_due());
         let changing = changing.or_else(|| self.store.unsettled()).or_else(|| self.uncleaned());
         let unsure = self
             .states_differ()

@@ -6,6 +6,7 @@ use crate::{
     endpoint::Endpoint,
     event::{Event, FullEvent},
     marks::SimMark,
+    master::Master,
     notes::Batch,
     oracle::{Rule, disk_space},
     outline,
@@ -14,6 +15,7 @@ use crate::{
 };
 use quorate_core::{FullInput, Input, Node, limits::TURN_INPUTS, raft::Role, types::Time};
 use quorate_proto::v1 as pb;
+use std::borrow::Cow;
 
 /// How many inputs a paused process finds when it continues. The system has dropped the others.
 const HELD_INPUTS: usize = 20_000;
@@ -105,7 +107,11 @@ impl World {
 
     /// The only place that changes a node. `fed`: more inputs of the same batch follow.
     fn give(&mut self, at: usize, input: FullInput, fed: bool) {
-        let outline = outline::of_input(&input);
+        let mut outline = outline::of_input(&input);
+        // A message of another cluster must not justify anything that the node does.
+        if matches!(&*outline, Input::Peer(envelope) if envelope.cluster != self.masters[at].cluster.0) {
+            outline = Cow::Owned(Input::Peer(Box::default()));
+        }
         if self.oracles.is_some() {
             self.note_state_hash(at, &outline);
             self.note_level_in_use(at);
@@ -217,6 +223,7 @@ impl World {
 
     pub(super) fn master_wakes(&mut self, place: u8) {
         let at = usize::from(place);
+        self.old_master_wakes(at);
         let master = &mut self.masters[at];
         if master.wake > self.time {
             return;
@@ -275,6 +282,11 @@ impl World {
             master.tape = master.node.is_some().then_some(tape);
         }
 
+        if let Master { node: Some(node), provenance: Some(stored), .. } = &mut self.masters[at]
+            && let Some(changed) = node.poll_provenance()
+        {
+            **stored = changed;
+        }
         self.read_values(at);
 
         // Nothing below changes the node, so the oracles and its next wake share one search for its deadline.

@@ -8,6 +8,7 @@
 
 use super::World;
 use crate::{
+    disk::Image,
     draw::{Purpose, draw},
     endpoint::Endpoint,
     event::Event,
@@ -21,7 +22,6 @@ use bytes::Bytes;
 use core::time::Duration;
 use quorate_core::{
     Config, FullInput, FullOutput, Input, Node, Output,
-    contract::Recovered,
     level::HISTORIES_LEVEL,
     types::{NodeId, Now, StorageId, Time},
 };
@@ -31,18 +31,31 @@ const FOUNDER: u8 = 0;
 /// Above the ids of all other directories.
 const STRAY_STORAGE: u64 = 1 << 60;
 
-/// A node whose disk takes no time, and whose clock advances only with its inputs.
-#[derive(Clone, Debug)]
+/// A node of another history. Its disk takes no time and stores no snapshots, and its clock advances only with its inputs.
+#[derive(Debug)]
 pub(super) struct Stray {
-    node: Node,
-    now: Now,
-    /// The run of the real founder after which it has started.
-    run: u64,
+    pub(super) node: Node,
+    pub(super) now: Now,
+    pub(super) image: Image,
+    pub(super) provenance: v2::Provenance,
+    /// The masters whose addresses it knows.
+    pub(super) peers: Vec<NodeId>,
+    /// How many requests it has not refused.
+    pub(super) served: u64,
+    pub(super) has_stepped: bool,
 }
 
 impl Stray {
+    pub(super) fn start(config: Config, image: Image, seed: u64, now: Now) -> Self {
+        let recovered = image.recover().expect("the directory is not damaged");
+        let node = Node::full(config, recovered, seed, now, None);
+        let provenance = v2::Provenance::default();
+        Self { node, now, image, provenance, peers: Vec::new(), served: 0, has_stepped: false }
+    }
+
     /// Returns the messages that the node sends: each one's outline, and its bytes.
-    fn step(&mut self, after: Duration, input: FullInput) -> Vec<(pb::Envelope, Bytes)> {
+    pub(super) fn step(&mut self, after: Duration, input: FullInput) -> Vec<(pb::Envelope, Bytes)> {
+        self.has_stepped = true;
         self.now.time = self.now.time + after;
         let mut inputs = vec![input];
         let mut sent = Vec::new();
@@ -53,7 +66,17 @@ impl Stray {
                     FullOutput::Released(Output::Send { envelope, .. }) => (*envelope, None),
                     FullOutput::Send { envelope, .. } => (outline::of_envelope(&envelope), Some(*envelope)),
                     FullOutput::Released(Output::Write(write)) => {
+                        self.image.apply(&write).expect("a write follows the log");
                         inputs.insert(0, Input::WriteDone { io: write.io }.into());
+                        continue;
+                    }
+                    FullOutput::Released(Output::Members(members)) => {
+                        self.peers = members.keys().copied().collect();
+                        continue;
+                    }
+                    FullOutput::Released(Output::Reply { reply, .. }) | FullOutput::Reply { reply, .. } => {
+                        let is_refused = matches!(reply.body, Some(pb::client_reply::Body::Refusal(_)));
+                        self.served += u64::from(!is_refused);
                         continue;
                     }
                     _ => continue,
@@ -62,9 +85,21 @@ impl Stray {
                 sent.push((envelope, bytes));
             }
 
+            if let Some(provenance) = self.node.poll_provenance() {
+                self.provenance = provenance;
+            }
+
             let Some(input) = inputs.pop() else { return sent };
             self.node.step_full(self.now, input);
         }
+    }
+}
+
+/// The input for a message between masters.
+pub(super) fn as_input(bytes: Bytes) -> FullInput {
+    match Either::decode(bytes).expect("a master's message decodes") {
+        Either::Released(envelope) => Input::Peer(Box::new(envelope)).into(),
+        Either::Added(envelope) => FullInput::Peer(Box::new(envelope)),
     }
 }
 
@@ -73,7 +108,7 @@ impl World {
     fn take_stray(&mut self) -> Option<Stray> {
         let run = self.masters[usize::from(FOUNDER)].run;
         let luck = draw(self.plan.seed, Purpose::Operator, &[STRAY_STORAGE, run]);
-        let has_faults = self.time < self.plan.duration_ms * MILLISECOND && self.recoveries == 0;
+        let has_faults = self.time < self.plan.duration_ms * MILLISECOND;
         if !has_faults
             || luck.is_multiple_of(2)
             || self.plan.masters.program(FOUNDER.into()) < HISTORIES_LEVEL
@@ -81,13 +116,11 @@ impl World {
             return None;
         }
 
-        self.stray.take().filter(|it| it.run == run).or_else(|| {
+        let storage = StorageId(STRAY_STORAGE + run);
+        self.stray.take().filter(|(its_run, _)| *its_run == run).map(|(_, stray)| stray).or_else(|| {
             let members = [member(FOUNDER.into())].into();
-            let config =
-                Config { storage: StorageId(STRAY_STORAGE + run), members, ..self.plan.config_of(FOUNDER) };
-            let now = Now { time: Time(1), wall_ms: 1 };
-            let mut stray =
-                Stray { node: Node::full(config, Recovered::default(), luck, now, None), now, run };
+            let config = Config { storage, members, ..self.plan.config_of(FOUNDER) };
+            let mut stray = Stray::start(config, Image::default(), luck, Now { time: Time(1), wall_ms: 1 });
 
             // The first contact comes before or after it has elected itself.
             for _ in 0..luck % 3 {
@@ -104,21 +137,18 @@ impl World {
 
     /// A message arrives at the address of a master that is down.
     pub(super) fn stray_hears(&mut self, place: u8, bytes: Bytes) {
+        if self.recoveries > 0 {
+            return self.old_master_hears(place.into(), as_input(bytes));
+        }
         if place != FOUNDER || self.plan.masters.founders == 0 || !self.known_to_all() {
             return;
         }
-        let (Some(mut stray), Ok(message)) = (self.take_stray(), Either::<_, v2::Envelope>::decode(bytes))
-        else {
-            return;
-        };
+        let Some(mut stray) = self.take_stray() else { return };
+        let input = as_input(bytes);
 
         let is_told = stray.node.state().members().is_some()
-            && matches!(&message, Either::Added(v2::Envelope { body: Some(v2::envelope::Body::History(it)), .. })
-                if it.members.is_some());
-        let input = match message {
-            Either::Released(envelope) => Input::Peer(Box::new(envelope)).into(),
-            Either::Added(envelope) => FullInput::Peer(Box::new(envelope)),
-        };
+            && matches!(&input, FullInput::Peer(envelope)
+                if matches!(&envelope.body, Some(v2::envelope::Body::History(it)) if it.members.is_some()));
         let mut sent = stray.step(self.timing.heartbeat, input);
 
         let raft = stray.node.raft();
@@ -137,16 +167,19 @@ impl World {
         }
 
         sent.extend(stray.step(Duration::ZERO, Input::Deadline.into()));
-        self.stray = Some(stray);
+        self.stray = Some((self.masters[usize::from(FOUNDER)].run, stray));
+        self.send_for_stray(FOUNDER, sent);
+    }
+
+    pub(super) fn send_for_stray(&mut self, from: u8, sent: Vec<(pb::Envelope, Bytes)>) {
         for (envelope, bytes) in sent {
             let to = (envelope.to - 1) as u8;
             let kind = super::describe::kind(&envelope);
-            self.line(Endpoint::Master(FOUNDER), "stray", || format!("-> {} {kind:?}", envelope.to));
+            self.line(Endpoint::Master(from), "stray", || format!("-> {} {kind:?}", envelope.to));
 
-            let times =
-                self.network.send(self.time, Endpoint::Master(FOUNDER), Endpoint::Master(to), 0, kind);
+            let times = self.network.send(self.time, Endpoint::Master(from), Endpoint::Master(to), 0, kind);
             for time in times.into_iter().flatten() {
-                self.queue.push(time, Event::Envelope { to, from: FOUNDER, bytes: bytes.clone() });
+                self.queue.push(time, Event::Envelope { to, from, bytes: bytes.clone() });
             }
         }
     }

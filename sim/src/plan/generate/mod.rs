@@ -37,7 +37,7 @@ use crate::{draw::again, endpoint::PLACES};
 use quorate_core::{level::VALUE_FILES_LEVEL, random::Rng};
 
 /// Increased with every change of the plans that seeds generate.
-pub const GENERATOR: u32 = 41;
+pub const GENERATOR: u32 = 42;
 
 /// The limits of generated plans.
 #[derive(Clone, Copy, Debug)]
@@ -109,6 +109,9 @@ const FIRST_WITH_EAGER_CLIENTS: u32 = 29;
 const FORK_PERCENTS: [u8; 8] = [20, 100, 0, 0, 0, 0, 0, 0];
 /// The first generator whose clients fork.
 const FIRST_WITH_FORKS: u32 = 39;
+
+/// The first generator whose old masters return after a recovery.
+const FIRST_WITH_OLD_MASTERS: u32 = 42;
 
 /// The time in which a cluster settles, without the remaining work, in milliseconds.
 const SETTLE_MS: u64 = 120_000;
@@ -305,6 +308,7 @@ impl Settings {
             clients_roam: is_eager && percent(eagerness, 80),
             fork_percent: *pick(&mut Rng::new(plan.seed, PART_FORKS), fork_percents),
             serial_syncs: false,
+            old_masters_return: plan.generator >= FIRST_WITH_OLD_MASTERS,
         }
     }
 }

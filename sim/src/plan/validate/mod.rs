@@ -104,6 +104,7 @@ impl Settings {
             clients_roam: _,
             fork_percent,
             serial_syncs: _,
+            old_masters_return: _,
         } = self;
 
         range("settings.piece_items", piece_items as u64, 0, PIECE_MOST)?;

@@ -3,6 +3,7 @@
 
 use super::{
     AddedRule, Ledger, Rule,
+    agent_rules::attempt_id,
     definitions::absent,
     reading::{Item, job_ended},
 };
@@ -121,6 +122,15 @@ impl Template {
                 format!("{attempt} requires {selector}, and goes to an executor with {found:?}")
             });
         }
+    }
+
+    /// Checks the specification that an attempt of this template is given.
+    fn check_specification(&self, ledger: &mut Ledger, attempt: &AttemptId, given: &pb::JobSpecification) {
+        let expected = with_checked_port(self.specification.clone(), given);
+        let sent = noticed(&expected);
+        ledger.hold(Rule::RunsAsSent, noticed(given) == sent, || {
+            format!("{attempt} is given {:?} in place of {sent:?}", noticed(given))
+        });
     }
 
     /// The template of a child of the job `parent`, which has this one.
@@ -323,6 +333,19 @@ impl Launches {
         });
     }
 
+    /// Checks the specifications in a desired set. A rollout stops the old attempts that are not online yet, so the starts of
+    /// processes hardly ever show what an attempt of a replaced version is given.
+    pub(crate) fn told(&self, ledger: &mut Ledger, beat: &pb::HeartbeatReply) {
+        for desired in &beat.desired {
+            if let Some(given) = &desired.specification
+                && let Some(attempt) = attempt_id(desired.attempt.as_ref())
+                && let Some(template) = self.placed.get(&attempt)
+            {
+                template.check_specification(ledger, &attempt, given);
+            }
+        }
+    }
+
     /// Checks the specification with which a process is started. `keys`: the values of all keys, each from an index on.
     pub fn started(
         &self,
@@ -333,11 +356,7 @@ impl Launches {
     ) {
         // Otherwise a cluster that was given up has placed it.
         let Some(template) = self.placed.get(attempt) else { return };
-        let expected = with_checked_port(template.specification.clone(), started);
-        let sent = noticed(&expected);
-        ledger.hold(Rule::RunsAsSent, noticed(started) == sent, || {
-            format!("{attempt} is started with {:?} in place of {sent:?}", noticed(started))
-        });
+        template.check_specification(ledger, attempt, started);
 
         let extension = template.specification.options().extension();
         let has_port = |port: &pb::Port| {

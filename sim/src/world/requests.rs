@@ -127,6 +127,9 @@ impl World {
         if let (Some(Ask::Heartbeat(beat)), Some(Body::Heartbeat(_))) = (&waiting.request.body, &reply.body) {
             self.latency.heard(ExecutorId(beat.executor), self.time);
         }
+        if let (Some(oracles), Some(Body::Heartbeat(beat))) = (&self.oracles, &reply.body) {
+            oracles.reference.launches.told(&mut self.ledger, beat);
+        }
         self.line(Endpoint::Master(at as u8), "answer", || {
             format!("{} to {:?}: {}", brief(&waiting.request), waiting.origin, describe::answer(&answer))
         });

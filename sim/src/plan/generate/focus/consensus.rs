@@ -31,6 +31,17 @@ pub(super) fn members(stage: &mut Stage) {
             stage.fault(at_ms + later_ms, 500, FaultKind::Cut { side: vec![one, other] });
         }
     }
+    founder_down_alone(stage);
+}
+
+/// The first founder is down several times while the others run, so that they can meet its stray (`world/stray.rs`). That
+/// comes last, because a missing master would make the cluster refuse many of the changes.
+fn founder_down_alone(stage: &mut Stage) {
+    for before_end_ms in [2_400, 1_600, 800] {
+        if let Some(at_ms) = stage.plan.duration_ms.checked_sub(before_end_ms) {
+            stage.fault(at_ms, 600, FaultKind::Crash { master: 0 });
+        }
+    }
 }
 
 /// A leader falls whose last entries only one follower has. That one stands for election, but another one without them wins the
@@ -118,9 +129,14 @@ pub(super) fn directories(stage: &mut Stage) {
 fn founder_replaced(stage: &mut Stage) {
     stage.plan.masters.founders = stage.masters().end;
 
-    for at_ms in stage.times(900, 1_300) {
+    for (round, at_ms) in stage.times(900, 1_300).into_iter().enumerate() {
         change(stage, 0, at_ms, &[(MemberAction::Replace, 0)]);
         change(stage, 0, at_ms + 700, &[(MemberAction::Promote, 0)]);
+
+        // The cluster then records the new directory before that hears any answer, so the first answer already names it.
+        if round.is_multiple_of(2) {
+            stage.fault(at_ms, 250, FaultKind::Isolate { master: 0, way: Way::In });
+        }
     }
 }
 

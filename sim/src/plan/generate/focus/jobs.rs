@@ -325,6 +325,13 @@ pub(super) fn schedules(stage: &mut Stage) {
 pub(super) fn engines(stage: &mut Stage) {
     stage.piece_items = stage.in_turn(&[Some(1), None]);
     fleet(stage, 3, Step::Roomy);
+
+    // Garbage is kept for one lease, and few processes outlive their jobs by the usual one.
+    if stage.in_turn(&[false, false, true]) {
+        stage.plan.executors.lease_ms[0] = 400;
+        stage.plan.executors.heartbeat_ms = 80;
+    }
+
     steps(
         stage,
         &[Step::Engine, Step::Engine, Step::Engine, Step::Delete, Step::Delete, Step::Delete, Step::Cancel],

@@ -139,6 +139,17 @@ class Session:
         return events
 
 
+class Reader(Session):
+    """Calls of one user while no user changes. They share one login."""
+
+    def __init__(self, member: Member, user: str) -> None:
+        super().__init__(member, user)
+        self.login = super().headers()
+
+    def headers(self) -> dict[str, str]:
+        return self.login
+
+
 def add_users(member: Member) -> None:
     """Alice may change the keys that begin with `a`."""
     for name, password in PASSWORDS.items():
@@ -197,7 +208,7 @@ def change_at_random(member: Member, seed: int, steps: int) -> None:
 
 def everything(member: Member) -> dict[str, Any]:
     """The keys at each revision that is not compacted, their events, the leases, and the users with their rights."""
-    root = Session(member, "root")
+    root = Reader(member, "root")
     newest = int(root.call("kv/range", key=b64("none"))["header"]["revision"])
 
     keys = {}

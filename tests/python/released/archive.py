@@ -2,7 +2,6 @@
 
 import json
 import subprocess
-import time
 
 import members
 from cluster import Cluster
@@ -12,6 +11,8 @@ from programs import SIMULATOR
 MEMBERS = "1=127.0.0.1:27702/127.0.0.1:27701"
 ENDPOINT = "127.0.0.1:27701"
 SOON = 40
+# Between looks while an old lease runs out. Each look starts a program, so asking all the time would take a processor.
+LEASE_PAUSE = 0.25
 
 
 def missing(said, found, place=""):
@@ -25,17 +26,25 @@ def missing(said, found, place=""):
     return next(filter(None, (missing(old, new, f"{place}/{name}") for name, old, new in all_of)), None)
 
 
-def wait_until(what, look):
+def wait_until(what, look, pause=None):
     """Until `look` says that nothing is missing."""
-    end = time.monotonic() + SOON
-    while (left := look()) is not None:
-        assert time.monotonic() < end, f"{what}: not within {SOON} s; at last: {left}"
-        time.sleep(0.05)
+    left = None
+
+    def has_all():
+        nonlocal left
+        left = look()
+        return left is None
+
+    try:
+        members.wait_until(what, has_all, SOON, pause)
+    except AssertionError as error:
+        error.add_note(f"at last: {left}")
+        raise
 
 
 def eventually(what, look):
-    """For what waits until an old lease has ended. Each look starts a program, so asking all the time would take a processor."""
-    return members.wait_until(what, look, pause=0.25)
+    """For what waits until an old lease has ended."""
+    return members.wait_until(what, look, pause=LEASE_PAUSE)
 
 
 class Archive(Cluster):
@@ -151,7 +160,7 @@ class Archive(Cluster):
                 counts = self.ask("job", "show", job["id"])["counts"]
                 return None if names == ["new"] and counts["online"] == job["tasks"] else (names, counts)
 
-            wait_until(f"{job['id']} runs again", runs)
+            wait_until(f"{job['id']} runs again", runs, LEASE_PAUSE)
             self.ask("job", "cancel", job["id"])
         for process in (agent, master):
             process.terminate()

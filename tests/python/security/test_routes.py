@@ -4,9 +4,10 @@ import base64
 import collections
 import json
 import re
+import time
 from typing import Any
 
-from fixture import Secured, first_answer
+from fixture import Https, Secured, first_answer
 from google.protobuf import descriptor_pool, json_format, message_factory
 from grpc_reflection.v1alpha.proto_reflection_descriptor_database import ProtoReflectionDescriptorDatabase
 from members import b64
@@ -43,6 +44,8 @@ NEEDS = {
 NEED = collections.defaultdict(lambda: "root", {name: right for right, names in NEEDS.items() for name in names.split()})
 AREAS = {right.split()[1] for right in NEEDS if right.startswith(("read", "write"))}
 OF_MASTERS = ("RaiseAlarm", "ClearAlarm")
+# Half of HTTP_IDLE, after which the master closes a connection.
+REUSE_SECONDS = 60
 # The methods that have a second path.
 ALIASES = {
     "quorate.v2.Collections.Describe": "/v1/collections/describe",
@@ -110,10 +113,17 @@ def user_of(right: str) -> str:
     return right.replace(" ", "-")
 
 
+def refusal_in(answer: str) -> str:
+    return "".join(re.findall("user name is empty|permission denied|by itself", answer)[:1])
+
+
 class Trial:
     def __init__(self, cluster: Secured) -> None:
         self.cluster, self.root, self.sequence = cluster, cluster.https("root"), 0
         self.channels, self.sessions = {"": cluster.channel("")}, {"": "1"}
+        # Handshakes are the dearest part, so each user keeps a connection. It is listed with the time of its last use.
+        self.idle: dict[str, tuple[Https, float]] = {}
+        self.needs_lease = True
         self.foreign = self.root("/v1/sessions/open", {"ttl_ms": 600_000})["session"]
         self.root("/v1/collections/create", {"name": "kept", **VALID["CreateCollection"]})
         everything = {(mode, area) for mode in ("read", "write") for area in AREAS}
@@ -138,8 +148,9 @@ class Trial:
 
     def body(self, kind: Any, user: str) -> dict[str, object]:
         """Lease 9 has a key, which leads the election k."""
-        self.root.tries("/v3/lease/grant", {"ID": 9, "TTL": 600})
-        self.root("/v3/kv/put", {**KEY, "lease": 9})
+        if self.needs_lease:
+            self.root.tries("/v3/lease/grant", {"ID": 9, "TTL": 600})
+            self.root("/v3/kv/put", {**KEY, "lease": 9})
         self.sequence += 1
         own = {"session": self.foreign, "request_id": {"session": self.sessions[user], "sequence": self.sequence, "lowest_open": 1}}
         fields = [it for it in kind.fields if it.name in FILLED and not it.message_type]
@@ -149,10 +160,25 @@ class Trial:
 
     def grpc(self, method: Any, body: dict[str, object], user: str) -> str:
         request = json_format.ParseDict(body, message_factory.GetMessageClass(method.input_type)()).SerializeToString()
-        return str(first_answer(self.channels[user], f"/{method.containing_service.full_name}/{method.name}", request))
+        return self.noted(str(first_answer(self.channels[user], f"/{method.containing_service.full_name}/{method.name}", request)))
 
     def json(self, path: str, body: dict[str, object], user: str) -> str:
-        return self.cluster.https(user).open(path, body).readline().decode()
+        https, used = self.idle.pop(user, (None, 0.0))
+        if not https or time.monotonic() - used > REUSE_SECONDS:
+            https = self.cluster.https(user)
+
+        response = https.open(path, body)
+        answer = response.readline().decode()
+        # A stream need not end.
+        if not response.chunked and not response.will_close:
+            response.read()
+            self.idle[user] = https, time.monotonic()
+        return self.noted(answer)
+
+    def noted(self, answer: str) -> str:
+        """Only a call that was let through can have ended the lease, or changed its key."""
+        self.needs_lease = not refusal_in(answer)
+        return answer
 
 
 def cases(kind: Any) -> list[tuple[str, str]]:
@@ -189,7 +215,7 @@ def test_every_method_and_route_needs_its_right_and_no_other() -> None:
                 request = json_format.ParseDict({field.name: trial.body(field.message_type, user)}, message_factory.GetMessageClass(added)())
                 carried = {"added": [{"request": base64.b64encode(request.SerializeToString()).decode()}]}
                 said.append((field.full_name, user, words, trial.grpc(pool.FindMethodByName("quorate.v2.Calls.Exchange"), {**carried}, user)))
-        wrong = [it for it in said if "".join(re.findall("user name is empty|permission denied|by itself", it[3])[:1]) != it[2]]
+        wrong = [it for it in said if refusal_in(it[3]) != it[2]]
         assert not wrong, "\n".join(f"{name} as {user!r}, not {words!r}: {answer[:200]}" for name, user, words, answer in wrong)
         assert set(paths) == {"/v1/data", "/v1/data/{key}"} and len(methods) > 100, paths
         for path, pair in (("/v1/data", {"k": "k", "v": ""}), ("/v1/data/k", {"v": ""}), ("/v1/data/k", None)):

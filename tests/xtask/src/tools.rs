@@ -127,6 +127,8 @@ fn unpack_debian(packages: &str, place: &Path) -> Outcome {
     let apt = |program: &str, arguments: &str| {
         let mut apt = words(program, "-o Dir::Cache= -o APT::Sandbox::User=root -o");
         apt.arg(format!("Dir::State::Lists={}", lists.display()))
+            // Without this index, each call parses all the lists again.
+            .args(["-o", &format!("Dir::Cache::pkgcache={}", path("apt-index").display())])
             .args(arguments.split(' '))
             .current_dir(place);
         apt

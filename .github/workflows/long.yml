@@ -26,6 +26,7 @@ jobs:
           - bugs noticed timeline
           - seeds
           - properties
+          - extended
           - kubernetes mariadb runbooks dashboard traces containers
           - interfaces api replay
     steps:

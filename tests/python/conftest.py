@@ -1,7 +1,7 @@
 """Picks the tests of one stage of `cargo xtask`.
 
 A test belongs to the stage that its folder is named after, unless it is marked with another:
-`@pytest.mark.stage("mariadb")`.
+`@pytest.mark.stage("mariadb")`. The stage `extended` of the tier long takes the slow tests of the tier ci's folders.
 """
 
 import pytest

@@ -5,6 +5,7 @@ import pathlib
 import signal
 import socket
 
+import pytest
 from members import PORTS, SOON, Member, Running, b64, run, wait_until
 from programs import PROGRAM
 from stores import Cable, Store, refused
@@ -29,6 +30,7 @@ def files(store: Store, node: str) -> list[str]:
     return [key.rpartition("/")[2] for key in store.etcdctl("get", "--prefix", "--keys-only", f"/q/{node}/files/").split()]
 
 
+@pytest.mark.stage("extended")
 def test_three_masters_without_disks_keep_what_they_acknowledged() -> None:
     with Store() as store:
         masters, flags = [Member(name) for name in "123"], ("--snapshot-entries", 5, "--metastore-ttl", "5s")

@@ -8,6 +8,7 @@ import signal
 import sys
 import textwrap
 
+import pytest
 from golang import build_go
 from members import SOON, Running, run, wait_until
 from programs import EXAMPLES, PROGRAM, ROOT
@@ -84,14 +85,17 @@ def test_an_embedded_leader_follows_that_of_etcd() -> None:
         wait_until("the copy beside the new leader works", lambda: works(store)[1] == heir.name)
 
 
-def test_the_programs_of_the_page_exclude_each_other_and_are_fenced() -> None:
+@pytest.mark.parametrize("with_go", [False, pytest.param(True, marks=pytest.mark.stage("extended"))], ids=["without-go", "with-go"])
+def test_the_programs_of_the_page_exclude_each_other_and_are_fenced(with_go: bool) -> None:
     page = (ROOT / "docs/guides/election.md").read_text()
     for language, end in (("rust", "rs"), ("go", "go"), ("python", "py")):
         lines = re.findall(f"```{language}\n(.*?)```", page, re.DOTALL)[0]
         source = (SOURCES / f"plan.{end}").read_text()
         assert len(lines.splitlines()) <= 10 and any(textwrap.indent(lines, by) in source for by in ("", "\t", "    ")), language
     os.environ["no_proxy"] = "127.0.0.1"
-    programs: dict[str, list[object]] = {"rust": [EXAMPLES / "plan"], "go": [build_go(SOURCES / "plan.go")], "python": [sys.executable, "-B", SOURCES / "plan.py"]}
+    programs: dict[str, list[object]] = {"rust": [EXAMPLES / "plan"], "python": [sys.executable, "-B", SOURCES / "plan.py"]}
+    if with_go:
+        programs["go"] = [build_go(SOURCES / "plan.go")]
     for program in both():
         with Store(program) as store:
             waiting = {name: store.start(*words, store.address, name) for name, words in programs.items()}

@@ -173,17 +173,14 @@ def copies(ctl: Ctl, program: pathlib.Path, etcd: Member) -> None:
         assert ctl("get f/ --prefix", only.url) == ctl("get f/ --prefix")
 
 
-def suite(program: pathlib.Path, tools: pathlib.Path) -> list[Row]:
-    rows = []
-    for client in (tools / "etcd/usr/bin/etcdctl", distro("etcdctl")):
-        with EtcdCluster(program, 3, *PATIENT) as cluster, EtcdCluster(distro("etcd"), 1) as etcd:
-            ctl = Ctl(client, cluster.follower().url)
-            different = [pair for pair in zip(transcript(ctl), transcript(Ctl(client, etcd.urls()))) if pair[0] != pair[1]]
-            assert not different, "\n".join(f"Quorate: {own}\netcd:    {other}" for own, other in different)
-            contenders(ctl, program)
-            failover(ctl, cluster)
-            members(ctl, cluster)
-            copies(ctl, program, etcd.members[0])
-            calls, passed = ", ".join(sorted(set(ctl.commands))), len(ctl.commands)
-            rows.append(Row("`etcdctl`", ctl("version").split()[-1], calls, passed, ""))
-    return rows
+def suite(program: pathlib.Path, client: pathlib.Path) -> list[Row]:
+    with EtcdCluster(program, 3, *PATIENT) as cluster, EtcdCluster(distro("etcd"), 1) as etcd:
+        ctl = Ctl(client, cluster.follower().url)
+        different = [pair for pair in zip(transcript(ctl), transcript(Ctl(client, etcd.urls()))) if pair[0] != pair[1]]
+        assert not different, "\n".join(f"Quorate: {own}\netcd:    {other}" for own, other in different)
+        contenders(ctl, program)
+        failover(ctl, cluster)
+        members(ctl, cluster)
+        copies(ctl, program, etcd.members[0])
+        calls, passed = ", ".join(sorted(set(ctl.commands))), len(ctl.commands)
+        return [Row("`etcdctl`", ctl("version").split()[-1], calls, passed, "")]

@@ -94,12 +94,12 @@ class Calls:
         return f"kv/{kind.replace('_', '')}", body
 
 
-def beside_etcd(own: Member, etcd: Member) -> None:
+def beside_etcd(own: Member, etcd: Member, count: int) -> None:
     def comparable(fields: dict[str, Any]) -> dict[str, Any]:
         return {name: value for name, value in fields.items() if name not in ("cluster_id", "member_id", "raft_term")}
 
     calls = Calls()
-    for _ in range(CALLS):
+    for _ in range(count):
         route, body = calls.next()
         mine, theirs = (json.loads(it.request(f"/v3/{route}", json.dumps(body))[1], object_hook=comparable) for it in (own, etcd))
         assert mine == theirs, f"{route} {body}\nQuorate: {mine}\netcd:    {theirs}"
@@ -168,6 +168,7 @@ def locks(member: Member) -> None:
 
 
 def probes(cluster: EtcdCluster, member: Member) -> None:
+    member.call("kv/put", key=b64("kept"))
     assert member.request("/health") == (200, '{"health":"true","reason":""}')
     assert "[+]linearizable_read ok" in member.request("/readyz?verbose")[1]
     for other in cluster.members:
@@ -175,20 +176,20 @@ def probes(cluster: EtcdCluster, member: Member) -> None:
             other.running.kill()
     paths = ("/health", "/readyz", "/livez", "/health?serializable=true", "/readyz?exclude=linearizable_read")
     assert [member.request(path)[0] for path in paths] == [503, 503, 200, 200, 200]
-    assert member.call("kv/range", key=b64("busy"), serializable=True)["count"] == "1"
+    assert member.call("kv/range", key=b64("kept"), serializable=True)["count"] == "1"
     watch = json.dumps({"create_request": {"key": b64("k")}})
     assert "etcdserver: no leader" in member.request("/v3/watch", watch, SOON, **{"Grpc-Metadata-hasleader": "true"})[1]
 
 
-def suite(program: pathlib.Path, _: pathlib.Path) -> list[Row]:
+def suite(program: pathlib.Path, _: pathlib.Path, calls: int = CALLS) -> list[Row]:
     with EtcdCluster(program, 3, *PATIENT) as cluster, EtcdCluster(distro("etcd"), 1) as etcd:
         member = cluster.follower()
-        beside_etcd(member, etcd.members[0])
-        for check in (bad_input, large_answers, idle_and_deaf_watchers, locks):
+        beside_etcd(member, etcd.members[0], calls)
+        for check in (bad_input, large_answers, locks):
             check(member)
         passed = library(member)
         probes(cluster, member)
     return [
         Row("Python's `etcd3gw`", "2.4.2", "status, members, keys, transactions, leases, watch, lock", passed, ""),
-        Row("JSON over HTTP", "", "random ranges, writes, transactions and compactions, compared with etcd 3.5.1", CALLS, ""),
+        Row("JSON over HTTP", "", "random ranges, writes, transactions and compactions, compared with etcd 3.5.1", calls, ""),
     ]

@@ -12,11 +12,12 @@ import pytest
 import statefulset
 import users
 from cluster import EtcdCluster
-from members import READY, Row, Running, run
+from members import PATIENT, READY, Row, Running, run
 from programs import DOCS, PROGRAM, TOOLS
 
 PAGE = DOCS / "reference/etcd-compatibility.md"
 HEAD = "| Client | Version | Operations | Checks passed | Unsupported |\n|---|---|---|---|---|\n"
+ETCDCTLS = {"3.4": TOOLS / "etcd/usr/bin/etcdctl", "3.5": etcdctl.distro("etcdctl")}
 
 
 def crate(program: pathlib.Path, tools: pathlib.Path) -> list[Row]:
@@ -50,11 +51,12 @@ def table():
     return [(line.split("|")[1].strip(), line) for line in lines]
 
 
-def holds_its_rows(suite):
-    found = [f"| {' | '.join(map(str, row))} |" for row in suite(PROGRAM, TOOLS)]
+def holds_its_rows(suite, version=None):
+    """The suites of etcdctl run one version of it, and make only the row of that version."""
+    found = [f"| {' | '.join(map(str, row))} |" for row in suite(PROGRAM, ETCDCTLS[version] if version else TOOLS)]
 
     def stated():
-        return [line for client, line in table() if SUITES[client] is suite]
+        return [line for client, line in table() if SUITES[client] is suite and (not version or f"| {version} |" in line)]
 
     assert found and stated()
     if os.environ.get("ETCD_TABLE") == "--write":
@@ -64,15 +66,33 @@ def holds_its_rows(suite):
 
 def test_each_row_of_the_table_has_a_suite():
     assert {client for client, _ in table()} == set(SUITES)
+    for name in ("`etcdctl`", "`etcdctl` over TLS"):
+        assert [line.split("|")[2].strip() for client, line in table() if client == name] == list(ETCDCTLS)
 
 
 @pytest.mark.parametrize(
     "suite",
-    [crate, etcdctl.suite, users.suite, gateway.suite, operations.suite],
-    ids=["crate", "etcdctl", "users", "gateway", "operations"],
+    [*(pytest.param(suite, marks=pytest.mark.stage("extended")) for suite in (crate, gateway.suite)), operations.suite],
+    ids=["crate", "gateway", "operations"],
 )
 def test_a_client_does_what_the_table_says(suite):
     holds_its_rows(suite)
+
+
+@pytest.mark.parametrize("version", [pytest.param("3.4", marks=pytest.mark.stage("extended")), "3.5"])
+@pytest.mark.parametrize("suite", [etcdctl.suite, users.suite], ids=["plain", "users"])
+def test_etcdctl_does_what_the_table_says(suite, version):
+    holds_its_rows(suite, version)
+
+
+def test_the_gateway_passes_its_suite_with_the_first_fifth_of_the_random_calls():
+    gateway.suite(PROGRAM, TOOLS, gateway.CALLS // 5)
+
+
+@pytest.mark.stage("extended")
+def test_idle_and_deaf_watchers_hold_up_nobody():
+    with EtcdCluster(PROGRAM, 3, *PATIENT) as cluster:
+        gateway.idle_and_deaf_watchers(cluster.follower())
 
 
 @pytest.mark.stage("kubernetes")

@@ -44,6 +44,7 @@ def is_usable(connection, stream):
     return True
 
 
+@pytest.mark.stage("extended")
 def test_whole_windows_of_the_smallest_messages_are_answered_after_a_stall(cluster):
     (member,) = cluster.members
     member.call("lease/grant", ID=1, TTL=600)

@@ -31,7 +31,11 @@ def keys(member):
     return Session(member, "root").call("kv/range", **EVERYTHING).get("kvs", [])
 
 
-@pytest.mark.parametrize("release", RELEASES, ids=lambda release: str(RELEASES.index(release)))
+@pytest.mark.parametrize(
+    "release",
+    [pytest.param(RELEASES[0], marks=pytest.mark.stage("extended")), *RELEASES[1:]],
+    ids=lambda release: str(RELEASES.index(release)),
+)
 def test_an_import_outlasts_compactions_the_end_of_its_token_and_its_own_restart(release):
     with Swappable(release, 1) as old, EtcdCluster(PROGRAM, 1) as new:
         source, target = old.members[0], new.members[0]
@@ -73,6 +77,7 @@ def test_an_import_outlasts_compactions_the_end_of_its_token_and_its_own_restart
         assert [Session(target, "alice").tries("kv/range", key=b64(key))[0] for key in "ac"] == [200, 403]
 
 
+@pytest.mark.stage("extended")
 def test_an_import_does_not_go_on_where_others_have_written():
     with Swappable(RELEASES[1], 1) as old, EtcdCluster(PROGRAM, 1) as new:
         source, target = old.members[0], new.members[0]
@@ -90,6 +95,7 @@ def test_an_import_does_not_go_on_where_others_have_written():
         assert target.call("kv/range", key=b64("of a client"))["count"] == "1"
 
 
+@pytest.mark.stage("extended")
 def test_an_import_fails_if_the_etcd_was_restored_to_other_values():
     with Swappable(RELEASES[0], 1) as old, EtcdCluster(PROGRAM, 1) as new:
         source, target = old.members[0], new.members[0]
@@ -121,6 +127,7 @@ def test_an_import_fails_for_users_that_it_cannot_copy_unless_they_are_left_out(
         assert "imported" in run(*as_alice, "--without-users").stdout
 
 
+@pytest.mark.stage("extended")
 def test_a_value_is_imported_if_both_sides_allow_its_size():
     limit = "--max-request-bytes=10000000"
     with Swappable(RELEASES[0], 1, limit) as old:

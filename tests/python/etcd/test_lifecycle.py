@@ -4,6 +4,7 @@ import pathlib
 import shutil
 import socket
 
+import pytest
 from cluster import Cluster, EtcdCluster
 from golang import build_go
 from members import PATIENT, PORTS, READY, SOON, run, wait_until
@@ -11,6 +12,7 @@ from programs import PROGRAM
 from swapping import stop
 
 
+@pytest.mark.stage("extended")
 def test_a_stop_of_the_leader_or_of_a_follower_fails_no_write():
     program = build_go(pathlib.Path(__file__).with_name("writers.go"))
     with EtcdCluster(PROGRAM, 3, *PATIENT) as cluster:

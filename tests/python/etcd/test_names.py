@@ -71,6 +71,7 @@ def accepted(server: Server) -> Iterator[str]:
                 yield f"{chain} calls from {address}"
 
 
+@pytest.mark.stage("extended")
 def test_names_match_as_in_etcd(tmp_path: Path) -> None:
     files, methods = Files(tmp_path), compile_methods(tmp_path)
     files.add("member", names(ip("127.0.0.1"), Dns(ALLOWED)))

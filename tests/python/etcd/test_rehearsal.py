@@ -3,6 +3,7 @@
 import json
 import shutil
 
+import pytest
 from members import PATIENT, READY, Member, b64, run, wait_until
 from programs import PROGRAM
 from swapping import EVERYTHING, PASSWORDS, RELEASES, Swappable, add_users, error_in, refusal, stop
@@ -36,6 +37,7 @@ def test_a_rehearsal_reports_on_a_running_etcd_and_makes_no_file():
         assert set(cluster.place.rglob("*")) == files
 
 
+@pytest.mark.stage("extended")
 def test_a_rehearsal_never_advises_to_start_a_member_that_runs():
     with Swappable(RELEASES[0], 1) as cluster:
         voter, added = cluster.members[0], Member("added")
@@ -84,6 +86,7 @@ def test_a_diverged_member_is_named_by_the_rehearsal_and_overrules_nobody():
         assert error_in(cluster.rehearse(refused).stderr) == error
 
 
+@pytest.mark.stage("extended")
 def test_a_member_that_has_missed_the_last_write_fails_the_rehearsal_on_both_sides():
     with Swappable(RELEASES[0], 2, *PATIENT) as cluster:
         asked = cluster.leader()
@@ -126,6 +129,7 @@ def test_a_backup_that_is_restored_beside_quorates_files_is_not_ignored():
         assert "or was restored here" in refusal(cluster, member)
 
 
+@pytest.mark.stage("extended")
 def test_a_member_that_was_not_restored_overrules_no_others():
     with Swappable(RELEASES[0], 3) as cluster:
         old, *restored = cluster.members
@@ -147,6 +151,7 @@ def test_a_member_that_was_not_restored_overrules_no_others():
         assert "was restored from a backup of revision 21" in refusal(cluster, restored[0])
 
 
+@pytest.mark.stage("extended")
 def test_each_bump_of_the_revision_counts_from_the_last():
     with Swappable(RELEASES[0], 1) as cluster:
         member, backup = cluster.members[0], cluster.place / "backup"

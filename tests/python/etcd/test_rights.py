@@ -29,6 +29,7 @@ pytestmark = pytest.mark.filterwarnings("ignore:Attribute's length")
 
 # The tables are true of these releases, so those of ETCD_RELEASES are left out.
 ETCDS = {"3.4": RELEASES[0] / "etcd", "3.5": RELEASES[1] / "etcd"}
+each_release = pytest.mark.parametrize("release", [pytest.param("3.4", marks=pytest.mark.stage("extended")), "3.5"])
 
 # The flags of the two ports are independent, so each start tries one set for each.
 SKIP = "--experimental-peer-skip-client-san-verification"
@@ -419,12 +420,12 @@ def assert_listed(found, table, release):
     assert not wrong, "\n".join(wrong)
 
 
-@pytest.mark.parametrize("release", ETCDS)
+@each_release
 def test_what_etcd_refuses_is_refused(allowed_by, release):
     assert_listed(allowed_by(PROGRAM) - allowed_by(ETCDS[release]), UNKNOWN, release)
 
 
-@pytest.mark.parametrize("release", ETCDS)
+@each_release
 def test_what_etcd_allows_is_allowed(allowed_by, release):
     assert_listed(allowed_by(ETCDS[release]) - allowed_by(PROGRAM), STRICTER, release)
 

@@ -25,7 +25,10 @@ from swapping import (
 ROOT = ("--user", f"root:{PASSWORDS['root']}")
 
 
-@pytest.fixture(params=RELEASES, ids=lambda release: str(RELEASES.index(release)))
+@pytest.fixture(
+    params=[pytest.param(RELEASES[0], marks=pytest.mark.stage("extended")), *RELEASES[1:]],
+    ids=lambda release: str(RELEASES.index(release)),
+)
 def release(request):
     return request.param
 
@@ -152,6 +155,7 @@ def test_three_members_begin_with_the_newest_of_their_logs(release):
         assert (cluster.directory(lost) / "proxy").exists()
 
 
+@pytest.mark.stage("extended")
 def test_a_member_offers_its_data_after_that_has_moved_into_value_files(monkeypatch):
     monkeypatch.setenv("QUORATE_VALUE_MEMORY", "1MiB")
     with Swappable(RELEASES[0], 3, *PATIENT) as cluster:
@@ -268,6 +272,7 @@ def test_files_that_cannot_be_taken_over_are_refused_by_their_cause(release):
         assert member.call("kv/range", key=b64("key 19"))["count"] == "1"
 
 
+@pytest.mark.stage("extended")
 def test_keys_of_the_v2_api_and_learners_are_refused():
     with Swappable(RELEASES[0], 1, "--enable-v2") as cluster:
         member = cluster.members[0]
@@ -309,6 +314,7 @@ def test_a_log_in_a_directory_of_its_own_is_read_and_may_stay_behind(release, tm
         assert "holds a log, and --wal-dir is" in refusal(cluster, member)
 
 
+@pytest.mark.stage("extended")
 def test_a_survivor_goes_on_alone_with_etcds_flag_for_that():
     with Swappable(RELEASES[0], 2, *PATIENT) as cluster:
         survivor, lost = cluster.members

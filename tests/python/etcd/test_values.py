@@ -71,6 +71,7 @@ def test_a_member_gets_back_from_its_peers_what_its_files_have_lost():
         assert has_all(leader, serializable=True)
 
 
+@pytest.mark.stage("extended")
 def test_a_member_whose_log_needs_a_lost_value_that_its_peers_have_compacted_takes_their_state():
     with EtcdCluster(PROGRAM, 3, *PATIENT) as cluster:
         leader, damaged = cluster.leader(), cluster.follower()
@@ -93,6 +94,7 @@ def test_a_member_whose_log_needs_a_lost_value_that_its_peers_have_compacted_tak
         assert damaged.call("maintenance/hashkv")["hash"] == leader.call("maintenance/hashkv")["hash"]
 
 
+@pytest.mark.stage("extended")
 def test_a_member_that_is_far_behind_gets_value_files_and_their_space_comes_back(monkeypatch):
     monkeypatch.setenv("QUORATE_SNAPSHOT_ENTRIES", "20")
     monkeypatch.setenv("QUORATE_HELD_LOG", "0")

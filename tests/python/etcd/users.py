@@ -4,9 +4,11 @@ import pathlib
 import re
 import signal
 
+from chains import AUTHORITY, ip, issue, names, pem, subject
 from cluster import EtcdCluster
+from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from etcdctl import Ctl, distro
-from members import PATIENT, Row, Running, run
+from members import PATIENT, Row, Running
 
 # The client's certificate is that of root. ANN and BOB log in with passwords.
 SAME = """
@@ -79,10 +81,20 @@ auth enable
 """
 
 
+def write_certificates(certs: pathlib.Path) -> None:
+    """Their keys are on P-256. Those of `quorate certs` are on P-384, with which a handshake of etcd 3.5.1 takes many times as long."""
+    authority = issue(None, AUTHORITY)
+    (certs / "ca.pem").write_bytes(pem(authority.certificates))
+    for name in ("master", "root"):
+        chain = issue(authority, names(ip("127.0.0.1")), to=subject(name))
+        (certs / f"{name}.pem").write_bytes(pem(chain.certificates[:1]))
+        (certs / f"{name}-key.pem").write_bytes(chain.key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()))
+
+
 def with_tls(program: pathlib.Path, size: int, certs: pathlib.Path) -> EtcdCluster:
     files = {"trusted-ca": "ca", "cert": "master", "key": "master-key"}
     flags = [f"--{side}{flag}-file={certs}/{name}.pem" for side in ("", "peer-") for flag, name in files.items()]
-    cluster = EtcdCluster(program, size, *flags, "--client-cert-auth", "--peer-client-cert-auth", "--peer-cert-allowed-cn=master", *PATIENT)
+    cluster = EtcdCluster(program, size, *flags, "--client-cert-auth", "--peer-client-cert-auth", "--peer-cert-allowed-cn=master", "--bcrypt-cost=4", *PATIENT)
     for member in cluster.members:
         member.url, member.peer = (url.replace("http", "https") for url in (member.url, member.peer))
     return cluster
@@ -111,15 +123,12 @@ def imported(program: pathlib.Path, source: Ctl, certs: pathlib.Path) -> None:
             copy.says("2 keys and")
 
 
-def suite(program: pathlib.Path, tools: pathlib.Path) -> list[Row]:
-    rows = []
+def suite(program: pathlib.Path, client: pathlib.Path) -> list[Row]:
     with EtcdCluster(program, 0) as empty:
-        run(program, "certs", "create", certs := empty.place / "certs")
-        for client in (tools / "etcd/usr/bin/etcdctl", distro("etcdctl")):
-            with with_tls(program, 3, certs) as cluster, with_tls(distro("etcd"), 1, certs) as etcd:
-                own, other = Ctl(client, cluster.members[0].url), Ctl(client, etcd.urls())
-                different = [pair for pair in zip(transcript(own, certs), transcript(other, certs)) if pair[0] != pair[1]]
-                assert not different, "\n".join(f"Quorate: {own}\netcd:    {other}" for own, other in different)
-                imported(program, other, certs)
-                rows.append(Row("`etcdctl` over TLS", own("version").split()[-1], "auth, role, user, and authenticated key access", len(own.commands), ""))
-    return rows
+        write_certificates(certs := empty.place)
+        with with_tls(program, 3, certs) as cluster, with_tls(distro("etcd"), 1, certs) as etcd:
+            own, other = Ctl(client, cluster.members[0].url), Ctl(client, etcd.urls())
+            different = [pair for pair in zip(transcript(own, certs), transcript(other, certs)) if pair[0] != pair[1]]
+            assert not different, "\n".join(f"Quorate: {own}\netcd:    {other}" for own, other in different)
+            imported(program, other, certs)
+            return [Row("`etcdctl` over TLS", own("version").split()[-1], "auth, role, user, and authenticated key access", len(own.commands), "")]

@@ -313,7 +313,7 @@ def late_body(cluster: Secured) -> None:
             assert connection.getresponse().status == 200
 
 
-def suite(program: pathlib.Path, tools: pathlib.Path) -> Iterator[str]:
+def suite(program: pathlib.Path, tools: pathlib.Path, fuzzes: bool = False) -> Iterator[str]:
     hypothesis.configuration.set_hypothesis_home_dir(tools / "hypothesis")
     with secured(program, 1) as cluster, requests.Session() as session, socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
@@ -326,7 +326,7 @@ def suite(program: pathlib.Path, tools: pathlib.Path) -> Iterator[str]:
         yield f"{len(api.done)} of {len(api.routes)} routes succeed as described"
         assert set(NOT_RANDOM) <= api.routes
         routes = sorted(api.routes - set(NOT_RANDOM))
-        for mode in EXAMPLES:
+        for mode in EXAMPLES if fuzzes else ():
             api.sent = 0
             for route in routes:
                 api.fuzz(route, mode)

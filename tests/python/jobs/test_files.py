@@ -3,12 +3,14 @@
 import json
 import re
 
+import pytest
 from cluster import Cluster
 from fleet import has, started, tour
 from members import run
 from programs import PROGRAM, ROOT
 
 
+@pytest.mark.stage("extended")
 def test_the_tour_prints_what_its_page_shows() -> None:
     printed = tour((ROOT / "docs/getting-started/jobs.md").read_text())
     has(printed, "rolling to version 1", " 02:30:00 CE", "job nightly is deleted")

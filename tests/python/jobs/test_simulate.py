@@ -46,7 +46,11 @@ def course(report, name="web"):
 
 
 @pytest.mark.parametrize(
-    ("page", "heading"), [("README.md", "## Try your failures"), ("docs/guides/failure-testing.md", None)]
+    ("page", "heading"),
+    [
+        ("README.md", "## Try your failures"),
+        pytest.param("docs/guides/failure-testing.md", None, marks=pytest.mark.stage("extended")),
+    ],
 )
 def test_the_manual_shows_what_the_commands_print(page, heading, tmp_path):
     text = (ROOT / page).read_text()

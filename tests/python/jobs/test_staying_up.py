@@ -11,6 +11,7 @@ import sys
 import threading
 import time
 
+import pytest
 from engines import processes
 from fleet import has, reload, started
 from members import Member, wait_until
@@ -69,6 +70,7 @@ def visited(proxy):
         visitor.result()
 
 
+@pytest.mark.stage("extended")
 def test_traefik_loses_no_request_of_a_service_with_one_task():
     with started() as fleet:
         executors = [fleet.agent(name) for name in "ab"]

@@ -11,6 +11,7 @@ import time
 import tomllib
 from typing import NamedTuple
 
+import pytest
 from fleet import started
 from members import run, wait_until
 from programs import PROGRAM
@@ -242,6 +243,7 @@ def test_the_loss_of_a_zone_preempts_the_least_important_job():
     assert [it.job for it in new] == ["api", "api"]
 
 
+@pytest.mark.stage("extended")
 def test_a_drain_waits_for_a_spare_machine():
     outcome, new = real("drain")
 
@@ -258,6 +260,7 @@ def test_a_deploy_replaces_one_task_at_a_time():
     assert [it.release for it in new] == ["2", "2", "2"]
 
 
+@pytest.mark.stage("extended")
 def test_a_failing_deploy_takes_one_task_and_rolls_back():
     outcome, new = real("rollback")
 
@@ -266,6 +269,7 @@ def test_a_failing_deploy_takes_one_task_and_rolls_back():
     assert [it.release for it in new] == ["1"]
 
 
+@pytest.mark.stage("extended")
 def test_only_a_service_with_disconnect_outlasts_the_masters():
     outcome, new = real("masters")
     predicted = simulated("masters")

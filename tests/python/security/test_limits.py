@@ -11,6 +11,7 @@ import time
 import h2.connection
 import h2.events
 import h2.exceptions
+import pytest
 from fixture import Secured, refused
 from members import b64, wait_until
 from programs import PROGRAM
@@ -112,6 +113,7 @@ class Greedy:
                 self.http.send_data(stream, data)
 
 
+@pytest.mark.stage("extended")
 def test_slow_readers_unfinished_requests_and_floods_fit_under_a_cap() -> None:
     with Secured() as cluster:
         cluster.start(program=("prlimit", f"--data={CAP}", PROGRAM))

@@ -1,6 +1,6 @@
 """Random tables are copied into a real server while they change and workers fail.
 
-`COPY_SEEDS=100..120 cargo xtask databases` tries other seeds on MariaDB. The stage `mariadb` has those on MySQL.
+`COPY_SEEDS=100..120 cargo xtask databases` tries other seeds on MariaDB. The stage `mariadb` has more, and MySQL.
 """
 
 import functools
@@ -18,12 +18,12 @@ from migration import started
 from test_values import collations_of
 from workload import Workload
 
-KINDS = [
-    pytest.param(MariaDb, marks=pytest.mark.stage("databases")),
-    *(pytest.param(kind, marks=pytest.mark.stage("mariadb")) for kind in (MySql8, MySql)),
+# Even seeds use GTIDs and odd ones do not, so each case has at least two.
+CASES = [
+    pytest.param(MariaDb, "0..2", marks=pytest.mark.stage("databases")),
+    pytest.param(MariaDb, "2..5", marks=pytest.mark.stage("mariadb")),
+    *(pytest.param(kind, "0..2", marks=pytest.mark.stage("mariadb")) for kind in (MySql8, MySql)),
 ]
-# Those of MariaDB take about two minutes.
-SEEDS = {MariaDb: "0..5", MySql8: "0..2", MySql: "0..2"}
 ROUNDS = 5
 # After these, the load is left to finish.
 LOAD_ROUNDS = 3
@@ -113,8 +113,8 @@ def migrate(copy, workers, workload):
     copy.target(f"DROP DATABASE {copy.routed}")
 
 
-@pytest.mark.parametrize("kind", KINDS)
-def test_a_random_migration_ends_with_equal_tables(kind):
+@pytest.mark.parametrize(("kind", "seeds"), CASES)
+def test_a_random_migration_ends_with_equal_tables(kind, seeds):
     with started() as cluster:
         source = kind(cluster, "source", *gtid_flags(kind), "--default-time-zone=+03:00")
         target = kind(cluster, "target", "--server-id=2", "--default-time-zone=-07:00", "--innodb-strict-mode=OFF")
@@ -125,7 +125,7 @@ def test_a_random_migration_ends_with_equal_tables(kind):
 
         # A monitor, whose looks at the status overwrite what MariaDB shows of a snapshot.
         with source.repeating("SHOW GLOBAL STATUS; DO SLEEP(0.1)"):
-            for seed in range(*map(int, os.environ.get("COPY_SEEDS", SEEDS[kind]).split(".."))):
+            for seed in range(*map(int, os.environ.get("COPY_SEEDS", seeds).split(".."))):
                 print("seed", seed)
                 dice = random.Random(seed)
                 cluster("source update -", source.file(enable_gtid=seed % 2 == 0))

@@ -187,6 +187,7 @@ def test_a_relay_that_cannot_read_does_not_start(workers):
             assert cluster.json("relay status")["relays"][0]["stage"] == stage
 
 
+@pytest.mark.stage("extended")
 def test_nothing_succeeds_while_the_worker_does_not_respond():
     with started() as cluster:
         worker = cluster.worker("w", lease="5m")

@@ -6,6 +6,7 @@ import pathlib
 import re
 import signal
 
+import pytest
 from fleet import has, tour
 from members import b64, run, wait_until
 from migration import SHORT, Migration, copied, grow, read, started
@@ -51,6 +52,7 @@ def test_the_steps_0_to_23_from_a_new_cluster_to_a_removed_worker() -> None:
         assert cluster.json("worker list") == {"workers": []}
 
 
+@pytest.mark.stage("extended")
 def test_a_worker_with_a_relay_and_subtasks_fails() -> None:
     with started() as cluster:
         old = cluster.worker("old", lease=SHORT)
@@ -75,6 +77,7 @@ def test_a_worker_with_a_relay_and_subtasks_fails() -> None:
         assert read("rests/s") == rested
 
 
+@pytest.mark.stage("extended")
 def test_the_leader_changes() -> None:
     with started(3) as cluster:
         worker = cluster.worker("w")

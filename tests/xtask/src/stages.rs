@@ -61,7 +61,7 @@ const ALONE: &[Need] = &[Need::Namespaces, IP];
 const SYSTEM: &[Need] = &[Need::Root, IP, EXT4, SYSTEMD];
 
 #[rustfmt::skip]
-pub(crate) static STAGES: [Stage; 46] = [
+pub(crate) static STAGES: [Stage; 47] = [
     Stage { tier: QUICK, about: "`cargo test --workspace`: unit, property, scenario and layout tests, seeds, processes on loopback",
         step: Step { name: "unit", load: Crowds, needs: &[], after: &[&TESTS], action: Filtered(suites::unit) } },
 
@@ -90,13 +90,13 @@ pub(crate) static STAGES: [Stage; 46] = [
     Stage { tier: CI, about: "certificates, logins, the right to each route, limits and floods",
         step: Step { name: "security", load: Waits, needs: &[Need::Namespaces, IP, OPENSSL], after: &[&TESTS, &SHIPPED, &PYTHON, &ETCD], action: Pytest("security") } },
     Stage { tier: CI, about: "etcd's real clients, beside a real etcd",
-        step: Step { name: "etcd", load: Waits, needs: &[Need::Namespaces, IP, OPENSSL], after: &[&SHIPPED, &PYTHON, &ETCD, &ETCD_CLIENT, &GO], action: Pytest("etcd") } },
-    Stage { tier: CI, about: "leaders on Quorate and on etcd 3.4 and 3.5, in Rust, Go and Python; external mode",
-        step: Step { name: "election", load: Waits, needs: ALONE, after: &[&TESTS, &SHIPPED, &PYTHON, &ETCD, &GO], action: Pytest("election") } },
-    Stage { tier: CI, about: "/v1 against its description; metrics and alerts in a real Prometheus",
+        step: Step { name: "etcd", load: Waits, needs: &[Need::Namespaces, IP, OPENSSL], after: &[&SHIPPED, &PYTHON, &ETCD], action: Pytest("etcd") } },
+    Stage { tier: CI, about: "leaders on Quorate and on etcd, in Rust and Python; external mode",
+        step: Step { name: "election", load: Waits, needs: ALONE, after: &[&TESTS, &SHIPPED, &PYTHON, &ETCD], action: Pytest("election") } },
+    Stage { tier: CI, about: "/v1 against its description; alert rules in promtool; the Python client",
         step: Step { name: "http", load: Waits, needs: ALONE, after: &[&SHIPPED, &PYTHON, &PROMETHEUS, &HTTP_CLIENTS], action: Pytest("http") } },
-    Stage { tier: CI, about: "job files, the tour of the manual with a real proxy, job types with a real object store",
-        step: Step { name: "jobs", load: Waits, needs: ALONE, after: &[&TESTS, &SHIPPED, &PYTHON, &MINIO, &TRAEFIK, &HTTP_CLIENTS], action: Pytest("jobs") } },
+    Stage { tier: CI, about: "job files, the quick start of the README, job types with a real object store",
+        step: Step { name: "jobs", load: Waits, needs: ALONE, after: &[&TESTS, &SHIPPED, &PYTHON, &MINIO, &HTTP_CLIENTS], action: Pytest("jobs") } },
     Stage { tier: CI, about: "tasks run as other users, and reach neither their executor's key nor each other",
         step: Step { name: "task-users", load: Waits, needs: &[Need::Root, IP], after: &[&SHIPPED, &PYTHON], action: Pytest("jobs") } },
     Stage { tier: CI, about: "what released programs have stored opens whole",
@@ -114,6 +114,8 @@ pub(crate) static STAGES: [Stage; 46] = [
         step: Step { name: "seeds", load: Simulates, needs: &[], after: &[&SIMULATOR], action: Call(checks::long_seeds) } },
     Stage { tier: LONG, about: "the property tests of the core, with 2,000 new cases each",
         step: Step { name: "properties", load: Builds, needs: &[], after: &[], action: Filtered(checks::properties) } },
+    Stage { tier: LONG, about: "the slow tests of etcd, election, http, jobs, security and sources: more clients, versions and faults",
+        step: Step { name: "extended", load: Waits, needs: &[Need::Namespaces, IP], after: &[&TESTS, &SHIPPED, &PYTHON, &ETCD, &ETCD_CLIENT, &GO, &PROMETHEUS, &TRAEFIK, &HTTP_CLIENTS], action: Filtered(suites::extended) } },
     Stage { tier: LONG, about: "Kubernetes' API server on Quorate, and Quorate as a StatefulSet",
         step: Step { name: "kubernetes", load: Waits, needs: &[Need::Root, IP, OPENSSL], after: &[&SHIPPED, &PYTHON, &KUBERNETES], action: Pytest("etcd") } },
     Stage { tier: LONG, about: "the runbooks, on the cluster of install.md",
@@ -177,6 +179,7 @@ mod tests {
                 for name in marked.chain([own]) {
                     let runs_it = |step: &Step| match step.action {
                         Pytest(place) => place == own,
+                        _ if name == "extended" => suites::EXTENDED_FOLDERS.contains(&own),
                         _ => name == own,
                     };
                     let found = STAGES.iter().any(|stage| stage.step.name == name && runs_it(&stage.step));

@@ -2,7 +2,7 @@
 
 use crate::{
     builds::{WORKSPACE_TESTS, planted_simulator, shipped_program, simulator},
-    dist,
+    checks, dist,
     needs::namespace_flags,
     shell::{Outcome, Run as _, at, cargo, counted, root, target, words},
     tools,
@@ -11,6 +11,11 @@ use std::{env, fs, path::Path, process::Command};
 
 /// The one end-to-end test that needs the simulator with planted bugs.
 pub(crate) const TAPE_UNDER_A_BUG: &str = "differs_under_a_planted_bug";
+
+/// The folders of `tests/python` that leave slow tests to the stage `extended`.
+pub(crate) const EXTENDED_FOLDERS: [&str; 6] = ["etcd", "election", "http", "jobs", "security", "sources"];
+/// The exit code of pytest when it has selected no test.
+const NO_TESTS: i32 = 5;
 
 /// A leader steps down if its sync waits for what a build has written, so the files of the servers are in memory.
 const SET_UP_NAMESPACE: &str = r#"ip link set lo up && mount -t tmpfs tmpfs "$TMPDIR" && exec "$@""#;
@@ -52,6 +57,22 @@ pub(crate) fn end_to_end(program: &Path) -> Command {
 
 pub(crate) fn pytest(stage: &str, folder: &str, filter: &[String]) -> Outcome {
     alone_with_pytest(stage, folder)?.args(filter).run()
+}
+
+/// Each folder gets a pytest of its own, because their modules have the same names.
+pub(crate) fn extended(filter: &[String]) -> Outcome {
+    checks::all(EXTENDED_FOLDERS.map(|folder| {
+        let status = alone_with_pytest("extended", folder)?.args(filter).status();
+        let status = status.map_err(at(Path::new("unshare")))?;
+
+        // A filter need not match in every folder. The stage fails if it matches in none.
+        let is_filtered_out = !filter.is_empty() && status.code() == Some(NO_TESTS);
+        if status.success() || is_filtered_out {
+            Ok(())
+        } else {
+            Err(format!("pytest failed in tests/python/{folder}: {status}"))
+        }
+    }))
 }
 
 pub(crate) fn timeline(filter: &[String]) -> Outcome {

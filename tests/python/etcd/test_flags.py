@@ -88,7 +88,10 @@ def test_clients_come_over_unix_sockets_and_both_families():
         assert not path.exists()
 
 
-def test_a_request_of_32_mib_reaches_all_members_and_outlasts_their_restart():
+@pytest.mark.stage("extended")
+def test_a_request_of_32_mib_reaches_all_members_and_outlasts_their_restart(monkeypatch):
+    # On a busy machine, an unoptimised program needs more than the default of 5 s for this request.
+    monkeypatch.setenv("QUORATE_TIMING_REQUEST_TIMEOUT", f"{SOON}s")
     value = bytes(range(256)) * ((32 * MIB - 1024) // 256)
     with EtcdCluster(PROGRAM, 3, "--max-request-bytes", 32 * MIB) as cluster:
         put(cluster.follower(), value)

@@ -1,5 +1,8 @@
 //! Compiles the .proto files with protox, so that no protoc has to be installed.
 
+mod over_bytes;
+
+use over_bytes::OverBytes;
 use std::{env, error::Error, fs, path::PathBuf};
 
 const FILES: [&str; 55] = [
@@ -93,21 +96,14 @@ pub(crate) fn generate(has_clients: bool, has_servers: bool) -> Result<(), Box<d
     let descriptors = protox::compile(FILES, ["proto"])?;
     fs::write(out.join("quorate.bin"), protox::prost::Message::encode_to_vec(&descriptors))?;
 
-    if has_clients {
-        BOXED
-            .iter()
-            .fold(tonic_prost_build::configure(), |builder, field| builder.boxed(field))
-            .build_server(has_servers)
-            .bytes(".")
-            .type_attribute(GROWING, "#[non_exhaustive]")
-            .compile_fds(descriptors)?;
-    } else {
-        BOXED
-            .iter()
-            .fold(&mut prost_build::Config::new(), |config, field| config.boxed(field))
-            .bytes(["."])
-            .type_attribute(GROWING, "#[non_exhaustive]")
-            .compile_fds(descriptors)?;
+    let mut config = prost_build::Config::new();
+    config.bytes(["."]).type_attribute(GROWING, "#[non_exhaustive]");
+    for field in BOXED {
+        config.boxed(field);
     }
-    Ok(())
+    if has_clients {
+        let services = tonic_prost_build::configure().build_server(has_servers).service_generator();
+        config.service_generator(Box::new(OverBytes(services)));
+    }
+    Ok(config.compile_fds(descriptors)?)
 }

@@ -6,6 +6,8 @@
 pub mod calls;
 pub mod etcd;
 mod jobs;
+#[cfg(feature = "grpc-client")]
+mod rpc;
 mod sources;
 
 /// A message with these fields, written like a literal. All other fields have their defaults. It is for the messages of [`v2`], which

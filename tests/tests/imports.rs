@@ -26,7 +26,8 @@ fn no_modules_import_each_other_in_a_circle() {
 }
 
 /// The modules of `core/src/state` that features build on, the lowest first. Every other module there is a feature, but for `machine`.
-const STATE_LAYERS: [&str; 8] = ["hash", "store", "records", "page", "rights", "shared", "txn", "feature"];
+const STATE_LAYERS: [&str; 9] =
+    ["boxed", "hash", "store", "records", "page", "rights", "shared", "txn", "feature"];
 
 /// The modules of the feature `jobs`, the lowest first. All others are its interface, and stand above them.
 const JOB_LAYERS: [&str; 15] = [

@@ -6,6 +6,7 @@
 //!
 //! | layer | what it gives |
 //! |---|---|
+//! | `boxed` | persistent maps and sets that are cheap to compile |
 //! | `hash`, `store` | the key-value store, which exists twice: for the users' keys, and for the records |
 //! | `records`, `page` | records with the tables that index them; pages of lists |
 //! | `rights` | what one caller may do |
@@ -15,6 +16,7 @@
 //! This file is the table of contents: the features, the kinds of records, and the areas that rights are granted to.
 
 mod access;
+mod boxed;
 mod catalog;
 mod cluster;
 mod feature;

@@ -21,8 +21,8 @@ use crate::{
     key_error::KeyError,
     level::{BCRYPT_LEVEL, DEDICATED_LEVEL, SAFEGUARDS_LEVEL, USERS_LEVEL, V2_LEVEL},
     refuse::precondition,
+    state::boxed::BoxedMap,
 };
-use imbl::OrdMap;
 use pb::change_users_request::Change;
 use quorate_proto::{v1 as pb, v2};
 use std::sync::Arc;
@@ -38,9 +38,9 @@ pub static NOBODY: pb::Caller =
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Access {
     settings: pb::AccessSettings,
-    users: OrdMap<String, Arc<pb::User>>,
+    users: BoxedMap<String, Arc<pb::User>>,
     roles: Roles,
-    ended_logins: OrdMap<String, Arc<v2::EndedLogins>>,
+    ended_logins: BoxedMap<String, Arc<v2::EndedLogins>>,
 }
 
 pub(crate) type Tables = Access;

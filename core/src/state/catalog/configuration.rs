@@ -7,13 +7,13 @@ use crate::{
     limits::{CONFIGURATION_BYTES, SETTINGS},
     refuse::{exhausted, not_found},
     state::{
+        boxed::BoxedMap,
         feature::Outcome,
         records::{Record, require_own_id},
         shared::View,
     },
     types::Timestamp,
 };
-use imbl::OrdMap;
 use pb::{Feed, SettingSource, client_reply::Body, feed_message};
 use quorate_proto::v1 as pb;
 use std::{collections::BTreeSet, sync::Arc};
@@ -24,7 +24,7 @@ const NAMED: usize = 10;
 /// Settings by their keys.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Table {
-    settings: OrdMap<String, Arc<pb::Setting>>,
+    settings: BoxedMap<String, Arc<pb::Setting>>,
     /// The total size of all keys and values.
     bytes: usize,
 }

@@ -6,6 +6,7 @@ use crate::{
     limits::{FEED_BYTES, FEED_MESSAGES, TICKS_AHEAD, several_pieces},
     refuse::{invalid, stale},
     state::{
+        boxed::BoxedMap,
         feature::Outcome,
         page::Page,
         records::{Record, require_own_id},
@@ -14,7 +15,6 @@ use crate::{
     types::{Index, Position},
 };
 use core::ops::Bound::{Excluded, Unbounded};
-use imbl::OrdMap;
 use pb::{Feed, client_reply::Body, feed_message};
 use prost::Message as _;
 use quorate_proto::v1 as pb;
@@ -31,7 +31,7 @@ const FEEDS: [Feed; 4] = [Feed::Definitions, Feed::ProxyTicks, Feed::WriterTicks
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Kept {
     head: pb::FeedHead,
-    messages: OrdMap<Position, Arc<pb::FeedMessage>>,
+    messages: BoxedMap<Position, Arc<pb::FeedMessage>>,
     /// The encoded size of `messages`.
     bytes: usize,
 }
@@ -114,7 +114,7 @@ pub(crate) fn publish(txn: &mut Txn<'_>, feed: Feed, timestamp: u64, body: Optio
 
     while let kept = txn.tables().feeds.of(feed)
         && (kept.messages.len() > several_pieces(FEED_MESSAGES) || kept.bytes > FEED_BYTES)
-        && let Some(&(oldest, _)) = kept.messages.get_min()
+        && let Some((&oldest, _)) = kept.messages.get_min()
     {
         head.kept_after = oldest.0;
         txn.delete::<pb::FeedMessage>(&oldest);

@@ -5,13 +5,14 @@ use crate::{
     limits::{PARTICIPANT_GRACE_SHARE, PARTICIPANTS},
     refuse::{exhausted, not_found},
     state::{
+        boxed::BoxedMap,
         feature::Outcome,
         page::Page,
         records::{Delta, Record, index, require_own_id},
     },
     types::{LeaseId, ParticipantId, Timestamp},
 };
-use imbl::{OrdMap, OrdSet};
+use imbl::OrdSet;
 use pb::{Feed, ParticipantRole as Role, client_reply::Body, lease::Holder};
 use quorate_proto::{v1 as pb, v2};
 use std::sync::Arc;
@@ -19,7 +20,7 @@ use std::sync::Arc;
 /// Participants by id, and by role and tick.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Table {
-    all: OrdMap<ParticipantId, Arc<pb::Participant>>,
+    all: BoxedMap<ParticipantId, Arc<pb::Participant>>,
     by_tick: OrdSet<(Role, u64, ParticipantId)>,
 }
 

@@ -4,7 +4,10 @@ use super::Tables;
 use crate::{
     level::V2_LEVEL,
     refuse::not_found,
-    state::records::{Delta, Facts, Record, Stamp, Stored, index, replacement, require_own_id},
+    state::{
+        boxed::{BoxedMap, BoxedSet},
+        records::{Delta, Facts, Record, Stamp, Stored, index, replacement, require_own_id},
+    },
     types::{CollectionId, ParticipantId, PartitionId, SegmentId},
 };
 use imbl::{OrdMap, OrdSet};
@@ -102,41 +105,41 @@ impl Record for pb::Collection {
 /// All records of the catalog by their ids, and indexes over them.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Table {
-    pub(crate) collections: OrdMap<CollectionId, Arc<pb::Collection>>,
-    pub(crate) partitions: OrdMap<PartitionId, Arc<pb::Partition>>,
+    pub(crate) collections: BoxedMap<CollectionId, Arc<pb::Collection>>,
+    pub(crate) partitions: BoxedMap<PartitionId, Arc<pb::Partition>>,
     pub(crate) segments: OrdMap<SegmentId, Arc<Segment>>,
     /// The collections that are not dropped, by name.
-    pub(crate) names: OrdMap<String, CollectionId>,
+    pub(crate) names: BoxedMap<String, CollectionId>,
     /// The partitions that are not dropped, by collection and name.
-    partition_names: OrdMap<(CollectionId, String), PartitionId>,
+    partition_names: BoxedMap<(CollectionId, String), PartitionId>,
     /// The collections that are dropped, and wait to be deleted.
-    pub(crate) dropped: OrdSet<CollectionId>,
-    pub(crate) dropped_partitions: OrdSet<PartitionId>,
+    pub(crate) dropped: BoxedSet<CollectionId>,
+    pub(crate) dropped_partitions: BoxedSet<PartitionId>,
     pub(crate) partitions_of: OrdSet<(CollectionId, PartitionId)>,
     pub(crate) segments_of: OrdSet<(CollectionId, SegmentId)>,
     pub(crate) segments_in: OrdSet<(PartitionId, SegmentId)>,
     /// Segments that are not flushed, by channel.
-    pub(crate) open: OrdSet<(CollectionId, u32, SegmentId)>,
+    pub(crate) open: BoxedSet<(CollectionId, u32, SegmentId)>,
     /// Segments that may get more rows, by partition and channel.
-    pub(crate) growing: OrdSet<(PartitionId, u32, SegmentId)>,
+    pub(crate) growing: BoxedSet<(PartitionId, u32, SegmentId)>,
     /// Segments with room that has not been read yet, by channel.
-    pub(crate) reserving: OrdSet<(CollectionId, u32, SegmentId)>,
+    pub(crate) reserving: BoxedSet<(CollectionId, u32, SegmentId)>,
     /// Flushed segments that their writers still serve, by channel.
-    pub(crate) handing_over: OrdSet<(CollectionId, u32, SegmentId)>,
+    pub(crate) handing_over: BoxedSet<(CollectionId, u32, SegmentId)>,
     /// The segments that have a location, by that.
     pub(crate) located: OrdSet<(String, SegmentId)>,
-    pub(crate) totals: OrdMap<PartitionId, Totals>,
+    pub(crate) totals: BoxedMap<PartitionId, Totals>,
     pub(crate) statistics: OrdMap<SegmentId, Statistics>,
     pub(crate) statistics_of: OrdSet<(CollectionId, SegmentId)>,
     pub(crate) statistics_by: OrdSet<(ParticipantId, SegmentId)>,
     /// The query nodes that are gone, and have left statistics behind.
-    pub(crate) departed: OrdSet<ParticipantId>,
+    pub(crate) departed: BoxedSet<ParticipantId>,
 }
 
 impl Table {
     /// Changes the sums of a partition. Only those of partitions with segments are kept.
     pub(crate) fn count(&mut self, partition: PartitionId, change: impl FnOnce(&mut Totals)) {
-        let totals = self.totals.entry(partition).or_default();
+        let totals = self.totals.get_or_default(&partition);
         change(totals);
 
         if *totals == Totals::default() {
@@ -156,7 +159,7 @@ impl Table {
 
     fn in_channel<'a>(
         &'a self,
-        index: &'a OrdSet<(CollectionId, u32, SegmentId)>,
+        index: &'a BoxedSet<(CollectionId, u32, SegmentId)>,
         (collection, channel): (CollectionId, u32),
     ) -> impl Iterator<Item = &'a Segment> {
         let all = (collection, channel, SegmentId(0))..=(collection, channel, SegmentId(u64::MAX));

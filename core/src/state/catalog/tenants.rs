@@ -5,6 +5,7 @@ use crate::{
     limits::TENANTS,
     refuse::{already_exists, exhausted, not_found},
     state::{
+        boxed::BoxedMap,
         feature::Outcome,
         page::Page,
         records::{Record, require_own_id},
@@ -12,13 +13,12 @@ use crate::{
     types::Timestamp,
 };
 use core::ops::Bound::{Excluded, Unbounded};
-use imbl::OrdMap;
 use pb::client_reply::Body;
 use quorate_proto::v1 as pb;
 use std::sync::Arc;
 
 /// Tenants by their names.
-pub(crate) type Table = OrdMap<String, Arc<pb::Tenant>>;
+pub(crate) type Table = BoxedMap<String, Arc<pb::Tenant>>;
 
 impl Record for pb::Tenant {
     type Tables = Tables;

@@ -22,9 +22,9 @@ use crate::{
     level::{EARLY_RENEWALS_LEVEL, KEYS_LEVEL, LARGE_REQUESTS_LEVEL, MEMBER_QUOTA_ALARMS_LEVEL, V2_LEVEL},
     limits::{FREED_CHANGES, piece},
     refuse::precondition,
+    state::boxed::BoxedMap,
     types::{ClusterTime, NodeId},
 };
-use imbl::OrdMap;
 use pb::{client_reply::Body as Reply, client_request::Body as Request, keys_request::Call};
 use quorate_proto::{v1 as pb, v2};
 
@@ -34,7 +34,7 @@ pub(crate) struct Tables {
     pub(crate) leases: leases::Table,
     pub(crate) early_renewals: Option<v2::EarlyRenewals>,
     /// What etcd's tools are told about each master.
-    pub(crate) names: OrdMap<NodeId, pb::MemberName>,
+    pub(crate) names: BoxedMap<NodeId, pb::MemberName>,
 }
 
 /// An entry as this feature's rules see it.

@@ -3,13 +3,13 @@
 use crate::{
     refuse::not_found,
     state::{
+        boxed::{BoxedMap, BoxedSet},
         records::{Delta, Record, index, replacement, require_own_id, set},
         txn::ApplyTxn,
     },
     types::LeaseId,
 };
 use core::ops::Bound::{Included, Unbounded};
-use imbl::{OrdMap, OrdSet};
 use quorate_proto::{v1 as pb, v2};
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ pub(crate) type SubtaskKey = (String, String);
 
 /// A multiset of pairs of names, to be looked up by the first name.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Pairs(OrdMap<(String, String), u64>);
+pub(super) struct Pairs(BoxedMap<(String, String), u64>);
 
 impl Pairs {
     /// Adds or removes one occurrence of a pair. Ignores a pair with an empty name, which records use for "none".
@@ -44,19 +44,19 @@ impl Pairs {
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Tables {
-    pub(super) sources: OrdMap<String, Arc<pb::Source>>,
-    pub(super) workers: OrdMap<String, Arc<pb::Worker>>,
+    pub(super) sources: BoxedMap<String, Arc<pb::Source>>,
+    pub(super) workers: BoxedMap<String, Arc<pb::Worker>>,
     /// The bounds by source.
-    pub(super) bounds: OrdMap<String, pb::Bound>,
+    pub(super) bounds: BoxedMap<String, pb::Bound>,
     /// The bounds by worker.
-    pub(super) by_worker: OrdMap<String, pb::WorkerBound>,
-    pub(super) subtasks: OrdMap<SubtaskKey, Arc<pb::Subtask>>,
-    pub(super) orders: OrdMap<SubtaskKey, Arc<v2::Order>>,
-    pub(super) passwords: OrdMap<String, pb::UpstreamPassword>,
+    pub(super) by_worker: BoxedMap<String, pb::WorkerBound>,
+    pub(super) subtasks: BoxedMap<SubtaskKey, Arc<pb::Subtask>>,
+    pub(super) orders: BoxedMap<SubtaskKey, Arc<v2::Order>>,
+    pub(super) passwords: BoxedMap<String, pb::UpstreamPassword>,
     /// After a restore: the lease that must end before any source is bound.
     pub(super) fence: pb::SourceFence,
     /// The workers that are online.
-    pub(super) by_lease: OrdMap<LeaseId, String>,
+    pub(super) by_lease: BoxedMap<LeaseId, String>,
     /// For each migration task, its sources.
     pub(super) tasks: Pairs,
     /// For each source, the workers that were named to relay it.
@@ -70,9 +70,9 @@ pub(crate) struct Tables {
     /// For each worker, the source for which it is kept free.
     pub(super) reserved: Pairs,
     /// The unbound sources that any worker may get. After an entry, either this or `free` is empty.
-    pub(super) open: OrdSet<String>,
+    pub(super) open: BoxedSet<String>,
     /// The workers that may get any source.
-    pub(super) free: OrdSet<String>,
+    pub(super) free: BoxedSet<String>,
 }
 
 impl Tables {

@@ -7,13 +7,14 @@
 
 mod key;
 mod stored;
+mod tables;
 
 pub(crate) use key::{FullKey, Keyed, Name, key_of, kinds};
 pub(crate) use stored::{Coded, Facts, Stored};
+pub(crate) use tables::{index, set};
 
 use super::RecordKey;
 use crate::types::Index;
-use imbl::{OrdMap, OrdSet};
 use std::collections::BTreeSet;
 
 /// Replaces a text of a record that a caller may not see.
@@ -105,20 +106,4 @@ impl Delta {
 /// The two steps in which an index follows a record: the old version is removed, and then the new one is added.
 pub(crate) fn replacement<T>(old: Option<T>, new: Option<T>) -> impl Iterator<Item = (T, Delta)> {
     old.map(|old| (old, Delta::Remove)).into_iter().chain(new.map(|new| (new, Delta::Add)))
-}
-
-/// Adds an item to an index over records, or removes it.
-pub(crate) fn index<T: Ord + Clone>(set: &mut OrdSet<T>, item: T, delta: Delta) {
-    match delta {
-        Delta::Add => set.insert(item),
-        Delta::Remove => set.remove(&item),
-    };
-}
-
-/// Puts a record into a table, or removes it.
-pub(crate) fn set<K: Ord + Clone, V: Clone>(table: &mut OrdMap<K, V>, id: &K, new: Option<V>) {
-    match new {
-        Some(new) => table.insert(id.clone(), new),
-        None => table.remove(id),
-    };
 }

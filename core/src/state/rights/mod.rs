@@ -10,10 +10,10 @@ use super::{
 use crate::{
     key_error::KeyError,
     limits::{FRAME_PREFIX, SHOWN_KEY_BYTES},
+    state::boxed::BoxedMap,
 };
 use bytes::Bytes;
 use core::fmt::Display;
-use imbl::OrdMap;
 use quorate_proto::{
     etcd::{RangeRequest, prefix_end},
     v1 as pb,
@@ -244,7 +244,7 @@ fn is_public(span: &Span) -> bool {
 }
 
 /// All roles, by their names.
-pub(crate) type Roles = OrdMap<String, Arc<Role>>;
+pub(crate) type Roles = BoxedMap<String, Arc<Role>>;
 
 /// A role, with its permissions merged for searching.
 #[derive(Debug, PartialEq)]

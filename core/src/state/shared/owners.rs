@@ -2,10 +2,12 @@
 
 use super::SharedTables;
 use crate::{
-    state::records::{Delta, Record, replacement, set},
+    state::{
+        boxed::BoxedMap,
+        records::{Delta, Record, replacement, set},
+    },
     types::LeaseId,
 };
-use imbl::OrdMap;
 use quorate_proto::v1 as pb;
 
 /// How many sessions and executors one user or one address has.
@@ -18,9 +20,9 @@ pub(crate) struct Holdings {
 /// The owners of leases, and what each user and each address holds.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Table {
-    by_lease: OrdMap<LeaseId, pb::Owner>,
-    by_user: OrdMap<String, Holdings>,
-    by_address: OrdMap<String, Holdings>,
+    by_lease: BoxedMap<LeaseId, pb::Owner>,
+    by_user: BoxedMap<String, Holdings>,
+    by_address: BoxedMap<String, Holdings>,
 }
 
 impl Table {

@@ -14,11 +14,13 @@ pub(crate) use report::report;
 use super::{Tables, Txn};
 use crate::{
     level::V2_LEVEL,
-    state::records::{Delta, Record, index, replacement, require_own_id, set},
+    state::{
+        boxed::{BoxedMap, BoxedSet},
+        records::{Delta, Record, index, replacement, require_own_id, set},
+    },
     types::{CollectionId, Index, ParticipantId, SegmentId},
 };
 use bytes::Bytes;
-use imbl::{OrdMap, OrdSet};
 use pb::ParticipantRole as Role;
 use quorate_proto::{message, v1 as pb, v2};
 
@@ -31,16 +33,16 @@ const NOBODY: ParticipantId = ParticipantId(0);
 /// The records of channels and writers, and indexes over them. A channel has no record until it first needs one.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Table {
-    all: OrdMap<ChannelKey, v2::Channel>,
-    by_owner: OrdSet<(ParticipantId, ChannelKey)>,
+    all: BoxedMap<ChannelKey, v2::Channel>,
+    by_owner: BoxedSet<(ParticipantId, ChannelKey)>,
     /// How many channels each collection has that is not dropped.
-    wanted: OrdMap<CollectionId, u32>,
+    wanted: BoxedMap<CollectionId, u32>,
     /// The collections with a channel that has no record.
-    unrecorded: OrdSet<CollectionId>,
-    writers: OrdMap<ParticipantId, v2::Writer>,
+    unrecorded: BoxedSet<CollectionId>,
+    writers: BoxedMap<ParticipantId, v2::Writer>,
     /// The writers that are not gone, by how many channels they own.
-    by_load: OrdSet<(u32, ParticipantId)>,
-    gone: OrdSet<ParticipantId>,
+    by_load: BoxedSet<(u32, ParticipantId)>,
+    gone: BoxedSet<ParticipantId>,
     loss: v2::WriterLoss,
 }
 

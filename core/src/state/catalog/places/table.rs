@@ -2,7 +2,10 @@
 
 use super::super::Tables;
 use crate::{
-    state::records::{Delta, Record, index, replacement, require_own_id, set},
+    state::{
+        boxed::{BoxedMap, BoxedSet},
+        records::{Delta, Record, index, replacement, require_own_id, set},
+    },
     types::{CollectionId, ParticipantId, PartitionId, SegmentId},
 };
 use imbl::{OrdMap, OrdSet};
@@ -22,33 +25,33 @@ pub(super) struct Usage {
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Table {
-    pub(super) loads: OrdMap<CollectionId, v2::CollectionLoad>,
+    pub(super) loads: BoxedMap<CollectionId, v2::CollectionLoad>,
     /// The collections whose segments are being brought into line with their load.
-    pub(super) scanning: OrdSet<CollectionId>,
-    pub(super) loads_of: OrdSet<(String, CollectionId)>,
+    pub(super) scanning: BoxedSet<CollectionId>,
+    pub(super) loads_of: BoxedSet<(String, CollectionId)>,
 
     pub(super) all: OrdMap<SegmentId, Arc<v2::Place>>,
     pub(super) by_node: OrdSet<(ParticipantId, CopyState, SegmentId)>,
     /// The places that lack copies, by how many they have, their collection, and their size.
-    pub(super) lacking: OrdSet<(u32, CollectionId, u64, SegmentId)>,
+    pub(super) lacking: BoxedSet<(u32, CollectionId, u64, SegmentId)>,
     /// The places that readers know of, by the last change of their route.
     pub(super) by_change: OrdSet<(CollectionId, u64, SegmentId)>,
-    pub(super) garbage: OrdSet<SegmentId>,
+    pub(super) garbage: BoxedSet<SegmentId>,
     /// The segments that have left the catalog, by their location.
     pub(super) located: OrdSet<(String, SegmentId)>,
     /// How many segments of each partition a query node serves.
-    served: OrdMap<PartitionId, u64>,
+    served: BoxedMap<PartitionId, u64>,
     /// How many segments are in the routes without a node, so that reads wait.
     unserved: u64,
 
-    pub(super) nodes: OrdMap<ParticipantId, v2::QueryNode>,
-    usage: OrdMap<ParticipantId, Usage>,
+    pub(super) nodes: BoxedMap<ParticipantId, v2::QueryNode>,
+    usage: BoxedMap<ParticipantId, Usage>,
     /// The nodes that take segments, by the share of their memory that is in use.
-    pub(super) by_fill: OrdSet<(u64, ParticipantId)>,
-    pub(super) draining: OrdSet<ParticipantId>,
-    pub(super) gone: OrdSet<ParticipantId>,
+    pub(super) by_fill: BoxedSet<(u64, ParticipantId)>,
+    pub(super) draining: BoxedSet<ParticipantId>,
+    pub(super) gone: BoxedSet<ParticipantId>,
 
-    pub(super) tenant_nodes: OrdMap<String, v2::TenantNodes>,
+    pub(super) tenant_nodes: BoxedMap<String, v2::TenantNodes>,
     pub(super) search: v2::PlaceSearch,
 }
 

@@ -149,7 +149,7 @@ fn remember(txn: &mut Txn<'_>, gone: pb::DrainedExecutor) {
     txn.put(&ExecutorId(gone.executor), gone);
     let drained = &txn.tables().fleet.drained;
     if drained.len() > DRAINED_EXECUTORS
-        && let Some(first) = drained.keys().next().copied()
+        && let Some((&first, _)) = drained.get_min()
     {
         txn.delete::<pb::DrainedExecutor>(&first);
     }

@@ -4,12 +4,13 @@ use super::{Tables, machine::Machine};
 use crate::{
     level::OPERATED_LEVEL,
     state::{
+        boxed::{BoxedMap, BoxedSet},
         jobs::facts::Task,
         records::{Record, Stamp, index, replacement, require_own_id, set},
     },
     types::{ClusterTime, ExecutorId},
 };
-use imbl::{OrdMap, OrdSet};
+use imbl::OrdMap;
 use pb::ExecutorDrain;
 use quorate_proto::{v1 as pb, v2};
 use std::sync::Arc;
@@ -19,20 +20,20 @@ use std::sync::Arc;
 pub(crate) struct Table {
     pub(crate) executors: OrdMap<ExecutorId, Arc<pb::Executor>>,
     /// Executors that are away, and must be drained or kept out when they come back.
-    pub(crate) drained: OrdMap<ExecutorId, Arc<pb::DrainedExecutor>>,
+    pub(crate) drained: BoxedMap<ExecutorId, Arc<pb::DrainedExecutor>>,
     /// Executors that are removed as soon as they hold no task.
-    pub(crate) leaving: OrdSet<ExecutorId>,
+    pub(crate) leaving: BoxedSet<ExecutorId>,
     /// When the remaining tasks of drained executors are stopped.
-    deadlines: OrdSet<(ClusterTime, ExecutorId)>,
+    deadlines: BoxedSet<(ClusterTime, ExecutorId)>,
     /// Executors by their data directories; 0 = unknown.
-    directories: OrdSet<(u64, ExecutorId)>,
+    directories: BoxedSet<(u64, ExecutorId)>,
     /// Until when executors are set aside.
-    pub(crate) asides: OrdSet<(ClusterTime, ExecutorId)>,
+    pub(crate) asides: BoxedSet<(ClusterTime, ExecutorId)>,
     /// Since when executors are cut off that are kept for their tasks.
-    pub(crate) absences: OrdMap<ExecutorId, ClusterTime>,
-    pub(crate) lost: OrdMap<ExecutorId, Arc<v2::LostExecutor>>,
+    pub(crate) absences: BoxedMap<ExecutorId, ClusterTime>,
+    pub(crate) lost: BoxedMap<ExecutorId, Arc<v2::LostExecutor>>,
     /// Until when the lost ones are listed.
-    pub(crate) lost_until: OrdSet<(ClusterTime, ExecutorId)>,
+    pub(crate) lost_until: BoxedSet<(ClusterTime, ExecutorId)>,
 }
 
 impl Table {

@@ -4,6 +4,7 @@ use crate::{
     level::V2_LEVEL,
     offer::{self, Offer, SLOTS},
     state::{
+        boxed::BoxedMap,
         jobs::states::is_closed,
         records::{Delta, index, set},
     },
@@ -86,7 +87,7 @@ pub(crate) struct Hosts {
     /// For each resource, the host with the most free first: the number is the bitwise complement of the free amount.
     by_free: Listing,
     /// The level of each executor that has named one, be it a host or not.
-    pub(crate) levels: OrdMap<ExecutorId, u32>,
+    pub(crate) levels: BoxedMap<ExecutorId, u32>,
 }
 
 impl Hosts {

@@ -16,10 +16,9 @@ pub(crate) mod scheduler;
 pub(crate) mod service_claims;
 
 use crate::{
-    state::{RecordKey, txn::ApplyTxn},
+    state::{RecordKey, boxed::BoxedMap, txn::ApplyTxn},
     types::{ExecutorId, JobId},
 };
-use imbl::OrdMap;
 use quorate_proto::v1 as pb;
 
 /// All tables of this feature.
@@ -40,7 +39,7 @@ pub(crate) struct Tables {
     /// The ports of tasks.
     pub(crate) ports: ports::Table,
     /// Job types by name.
-    pub(crate) job_types: OrdMap<String, pb::RegisteredType>,
+    pub(crate) job_types: BoxedMap<String, pb::RegisteredType>,
     /// The files and keys of jobs.
     pub(crate) resources: resources::Table,
 }

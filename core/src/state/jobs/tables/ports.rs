@@ -3,29 +3,32 @@
 use super::Tables;
 use crate::{
     limits::CHOSEN_PORTS,
-    state::records::{Delta, Record, index, replacement, require_own_id, set},
+    state::{
+        boxed::BoxedMap,
+        records::{Delta, Record, index, replacement, require_own_id, set},
+    },
     types::TaskKey,
 };
-use imbl::{OrdMap, OrdSet};
+use imbl::OrdSet;
 use quorate_proto::v1 as pb;
 use std::sync::Arc;
 
 /// The tasks that have each port of one host. Only tasks from before feature level 9 can share one.
-type Holders = OrdMap<u32, OrdSet<TaskKey>>;
+type Holders = BoxedMap<u32, OrdSet<TaskKey>>;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Table {
-    pub(crate) all: OrdMap<TaskKey, Arc<pb::TaskPorts>>,
-    pub(crate) published: OrdMap<TaskKey, Arc<pb::Publication>>,
-    by_host: OrdMap<String, Holders>,
+    pub(crate) all: BoxedMap<TaskKey, Arc<pb::TaskPorts>>,
+    pub(crate) published: BoxedMap<TaskKey, Arc<pb::Publication>>,
+    by_host: BoxedMap<String, Holders>,
 }
 
 impl Table {
     /// Adds a task's ports to those of its host, or removes them.
     fn list(&mut self, key: &TaskKey, record: &pb::TaskPorts, delta: Delta) {
-        let host = self.by_host.entry(record.host.clone()).or_default();
+        let host = self.by_host.get_or_default(&record.host);
         for port in &record.ports {
-            let holders = host.entry(port.number).or_default();
+            let holders = host.get_or_default(&port.number);
             index(holders, key.clone(), delta);
             if holders.is_empty() {
                 host.remove(&port.number);
@@ -44,7 +47,7 @@ impl Table {
 
     /// How many of a host's [`CHOSEN_PORTS`] are free at least.
     pub(crate) fn free(&self, host: &str) -> usize {
-        CHOSEN_PORTS.len().saturating_sub(self.by_host.get(host).map_or(0, OrdMap::len))
+        CHOSEN_PORTS.len().saturating_sub(self.by_host.get(host).map_or(0, BoxedMap::len))
     }
 }
 

@@ -3,23 +3,23 @@
 use super::Tables;
 use crate::{
     state::{
+        boxed::{BoxedMap, BoxedSet},
         jobs::{facts::Job, states::is_active},
         records::{Record, index, replacement, require_own_id, set},
     },
     types::{ClusterTime, JobId},
 };
-use imbl::{OrdMap, OrdSet};
 use quorate_proto::{v1 as pb, v2};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Table {
     /// The policies of projects, as far as they differ from the default.
-    pub(crate) policies: OrdMap<String, pb::ProjectPolicy>,
+    pub(crate) policies: BoxedMap<String, pb::ProjectPolicy>,
     /// When the next round is due, if anything has changed since the last one.
     pub(crate) next_round: Option<ClusterTime>,
     pub(crate) sweep: Option<v2::PreemptionSweep>,
     /// The active jobs of each project, by their priorities.
-    jobs: OrdMap<String, OrdSet<(i32, JobId)>>,
+    jobs: BoxedMap<String, BoxedSet<(i32, JobId)>>,
 }
 
 impl Table {
@@ -31,7 +31,7 @@ impl Table {
                 continue;
             }
 
-            let jobs = self.jobs.entry(project.clone()).or_default();
+            let jobs = self.jobs.get_or_default(project);
             index(jobs, (*priority, id.clone()), delta);
             if jobs.is_empty() {
                 self.jobs.remove(project);

@@ -4,6 +4,7 @@ use super::{Tables, demand::Demand};
 use crate::{
     limits::CLOCK_CORRECTION_MS,
     state::{
+        boxed::{BoxedMap, BoxedSet},
         jobs::{
             facts::{Job, JobVersion},
             states::{is_active, is_terminal, may_run},
@@ -13,42 +14,41 @@ use crate::{
     types::{ClusterTime, JobId},
 };
 use core::ops::Bound::{Excluded, Unbounded};
-use imbl::{OrdMap, OrdSet};
 use quorate_proto::{v1 as pb, v2};
 use std::sync::Arc;
 
 /// Pairs of a job and a job that is linked to it. `None` is never stored: it is the lower bound of a search.
-type Links = OrdSet<(JobId, Option<JobId>)>;
+type Links = BoxedSet<(JobId, Option<JobId>)>;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Table {
     /// Replaced versions, by job and version number.
-    pub(crate) versions: OrdMap<(JobId, u32), Arc<JobVersion>>,
+    pub(crate) versions: BoxedMap<(JobId, u32), Arc<JobVersion>>,
     /// What is known of the images of services, by job and version number.
-    pub(crate) images: OrdMap<(JobId, u32), v2::VersionImage>,
+    pub(crate) images: BoxedMap<(JobId, u32), v2::VersionImage>,
     pub(crate) children: Links,
     /// The children that have not ended.
     pub(crate) open_children: Links,
     /// For each job, the jobs that wait for it.
     dependents: Links,
     /// Jobs by the cluster time at which they are to be reconciled again.
-    pub(crate) wakes: OrdSet<(u64, JobId)>,
+    pub(crate) wakes: BoxedSet<(u64, JobId)>,
     /// Schedules by the wall time of their next run.
-    next_runs: OrdSet<(u64, JobId)>,
+    next_runs: BoxedSet<(u64, JobId)>,
     /// Schedules by the wall time up to which their runs are done.
-    done_runs: OrdSet<(u64, JobId)>,
+    done_runs: BoxedSet<(u64, JobId)>,
     /// The schedules that are not paused, and have missed a run since the last one finished.
-    pub(crate) failing: OrdSet<JobId>,
+    pub(crate) failing: BoxedSet<JobId>,
     /// The system jobs that have neither ended nor are being canceled.
-    pub(crate) system_jobs: OrdSet<JobId>,
+    pub(crate) system_jobs: BoxedSet<JobId>,
     /// The active jobs that keep away from some executors.
-    pub(crate) shunning: OrdSet<JobId>,
+    pub(crate) shunning: BoxedSet<JobId>,
     /// For each key, the services that a put of it restarts.
-    pub(crate) watchers: OrdMap<String, OrdSet<JobId>>,
+    pub(crate) watchers: BoxedMap<String, BoxedSet<JobId>>,
     /// The services that are being restarted, each with the index at which that was asked for.
-    pub(crate) restarts: OrdMap<JobId, u64>,
+    pub(crate) restarts: BoxedMap<JobId, u64>,
     /// The open jobs with a time limit, each with the cluster time at which it fails.
-    pub(crate) deadlines: OrdMap<JobId, u64>,
+    pub(crate) deadlines: BoxedMap<JobId, u64>,
 }
 
 impl Table {
@@ -91,7 +91,7 @@ impl Table {
     }
 
     fn watch(&mut self, key: &str, job: &JobId, delta: Delta) {
-        let watchers = self.watchers.entry(key.to_owned()).or_default();
+        let watchers = self.watchers.get_or_default(key);
         index(watchers, job.clone(), delta);
         if watchers.is_empty() {
             self.watchers.remove(key);

@@ -3,6 +3,7 @@
 use super::Tables;
 use crate::{
     state::{
+        boxed::{BoxedMap, BoxedSet},
         jobs::facts::{Kill, ReservationKind},
         records::{Delta, Record, index, replacement, require_own_id, set},
     },
@@ -14,16 +15,16 @@ use std::sync::Arc;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Table {
-    pub(crate) all: OrdMap<TaskKey, Arc<pb::Reservation>>,
+    pub(crate) all: BoxedMap<TaskKey, Arc<pb::Reservation>>,
     by_executor: OrdMap<ExecutorId, OrdSet<TaskKey>>,
     /// The reservations of backoffs, by the time at which the backoff ends.
-    pub(crate) backoffs: OrdSet<(ClusterTime, TaskKey)>,
+    pub(crate) backoffs: BoxedSet<(ClusterTime, TaskKey)>,
     /// The reservations of attempts that may still run although their jobs have ended.
     pub(crate) ending: OrdSet<TaskKey>,
     /// The reservations of tasks that wait for those that they have preempted.
     pub(crate) claims: OrdSet<TaskKey>,
     /// The `ending` reservations that a cancel will force, by the time at which it does.
-    pub(crate) cancels: OrdSet<(ClusterTime, TaskKey)>,
+    pub(crate) cancels: BoxedSet<(ClusterTime, TaskKey)>,
 }
 
 impl Table {

@@ -2,10 +2,12 @@
 
 use super::Tables;
 use crate::{
-    state::records::{Record, index, replacement, require_own_id, set},
+    state::{
+        boxed::{BoxedMap, BoxedSet},
+        records::{Record, index, replacement, require_own_id, set},
+    },
     types::{ClusterTime, Index, JobId},
 };
-use imbl::{OrdMap, OrdSet};
 use quorate_proto::v1 as pb;
 use std::sync::Arc;
 
@@ -26,8 +28,8 @@ pub(crate) enum By {
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Table {
-    pub(crate) all: OrdMap<Index, Arc<pb::Resource>>,
-    pub(crate) index: OrdSet<(By, Index)>,
+    pub(crate) all: BoxedMap<Index, Arc<pb::Resource>>,
+    pub(crate) index: BoxedSet<(By, Index)>,
 }
 
 impl Table {

@@ -4,6 +4,7 @@ use super::{Tables, demand::Demand, hosts, queue};
 use crate::{
     offer::SLOTS,
     state::{
+        boxed::BoxedMap,
         jobs::{facts::Start, states::is_held},
         records::{Delta, Record, require_own_id, set},
     },
@@ -41,7 +42,7 @@ impl Sums {
 pub(crate) struct Table {
     pub(crate) hosts: hosts::Hosts,
     pub(crate) queue: queue::Queue,
-    pub(crate) projects: OrdMap<String, pb::Project>,
+    pub(crate) projects: BoxedMap<String, pb::Project>,
     pub(crate) cursor: pb::PlacementCursor,
     /// What each project's tasks take.
     pub(crate) used: Sums,

@@ -3,26 +3,31 @@
 use super::Tables;
 use crate::{
     state::{
+        boxed::{BoxedMap, BoxedSet, Key},
         jobs::facts::Task,
         records::{Delta, Record, index, replacement, require_own_id, set},
     },
     types::{ExecutorId, JobId, TaskKey},
 };
-use imbl::{OrdMap, OrdSet};
 use quorate_proto::{v1 as pb, v2};
 use std::sync::Arc;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Table {
-    pub(crate) all: OrdMap<(JobId, ExecutorId), Arc<pb::Reservation>>,
-    by_executor: OrdMap<ExecutorId, OrdSet<JobId>>,
+    pub(crate) all: BoxedMap<(JobId, ExecutorId), Arc<pb::Reservation>>,
+    by_executor: BoxedMap<ExecutorId, BoxedSet<JobId>>,
     /// The pending tasks of applied services, but for preempted ones: whether each is new, and its number.
-    pub(crate) pending: OrdMap<JobId, OrdSet<(bool, u32)>>,
+    pub(crate) pending: BoxedMap<JobId, BoxedSet<(bool, u32)>>,
 }
 
 /// Adds an item to one of several sets, or removes it. No set is empty.
-fn group<K: Clone + Ord, T: Clone + Ord>(sets: &mut OrdMap<K, OrdSet<T>>, key: &K, item: T, delta: Delta) {
-    let items = sets.entry(key.clone()).or_default();
+fn group<K: Key + Clone, T: Key + Clone>(
+    sets: &mut BoxedMap<K, BoxedSet<T>>,
+    key: &K,
+    item: T,
+    delta: Delta,
+) {
+    let items = sets.get_or_default(key);
     index(items, item, delta);
     if items.is_empty() {
         sets.remove(key);

@@ -136,6 +136,8 @@ impl Story<'_> {
     /// Kills the leader, waits for the next one, and restarts the killed master. Returns the names of the old and the new
     /// leader, and how long no write was accepted.
     async fn kill_leader(&mut self, probe: &Probe) -> Result<(String, String, Duration), Failure> {
+        // On a busy machine, an election that the demo has not caused may be in progress.
+        self.until("a master to lead", STEP_TIMEOUT, |view, _| view.leader().is_some()).await?;
         let killed = self.view.borrow().leader().ok_or_else(|| Failure::refused("no master leads"))?;
         let old_term = self.term(killed);
         let process =

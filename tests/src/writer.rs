@@ -17,8 +17,8 @@ use std::{
 const PUT_WITHIN: Duration = Duration::from_secs(30);
 /// The time limit for one try. It is short, so that a frozen master costs little time.
 const TRY_WITHIN: Duration = Duration::from_millis(1_500);
-/// The pause between two puts. Throughput does not matter here.
-const PAUSE: Duration = Duration::from_millis(3);
+/// The pause between two puts. Throughput does not matter here, and without a pause each test would keep a CPU busy.
+const PAUSE: Duration = Duration::from_millis(15);
 
 /// Puts one key after the other until it is stopped.
 #[derive(Debug)]
@@ -69,13 +69,18 @@ impl Writer {
         self.written.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Waits until this many more puts are acknowledged.
+    /// Waits until this many more puts are acknowledged. The time limit is for each hundred, so that it bounds a stall and not the
+    /// speed of the machine.
     pub fn wait_more(&self, puts: usize, within: Duration) {
         let goal = self.count() + puts;
-        wait_until(within, &format!("{puts} more acknowledged puts"), || match self.count() {
-            count if count >= goal => Ok(()),
-            count => Err(format!("{count} of {goal}")),
-        });
+
+        while self.count() < goal {
+            let next = goal.min(self.count() + 100);
+            wait_until(within, &format!("{puts} more acknowledged puts"), || match self.count() {
+                count if count >= next => Ok(()),
+                count => Err(format!("{count} of {goal}")),
+            });
+        }
     }
 
     /// Stops writing, and returns the acknowledged writes.

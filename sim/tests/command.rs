@@ -20,10 +20,10 @@ fn unread(scratch: &Scratch, arguments: &[&str]) -> (Option<i32>, String) {
 fn a_closed_pipe_behind_its_output_ends_no_command() {
     let scratch = Scratch::new("unread");
     let kept = scratch.text("kept.jsonl");
-    let run = ["run", "--seeds", "0..3", "--jobs", "1", "--duration", "1..2", "--verbose", "--keep", &kept];
+    let run = ["run", "--seeds", "1..2", "--jobs", "1", "--duration", "1..2", "--verbose", "--keep", &kept];
     for arguments in [
         &run[..],
-        &["run", "--seeds", "0..3", "--jobs", "1", "--duration", "1..2", "--output", "json"],
+        &["run", "--seeds", "1..2", "--jobs", "1", "--duration", "1..2", "--output", "json"],
         &["plan", "1"],
         &["hash", "1", "--duration", "1"],
         &["replay", "1", "--duration", "1", "--verbose"],

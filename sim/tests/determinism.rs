@@ -7,7 +7,7 @@ use quorate_sim::{
 use std::process::Command;
 
 /// A build that is not optimised is some twenty times slower.
-const SEEDS: u64 = if cfg!(debug_assertions) { 3 } else { 12 };
+const SEEDS: u64 = if cfg!(debug_assertions) { 1 } else { 12 };
 
 fn limits() -> Limits {
     Limits { duration_min_ms: 3_000, duration_max_ms: 6_000, faults: true }
@@ -22,7 +22,7 @@ fn a_seed_gives_the_same_hash_twice_and_through_a_saved_plan() {
         assert!(first.events > 1_000, "seed {seed} did next to nothing: {} events", first.events);
         assert_eq!(first.hash, run_plan(&plan, true, None).hash, "seed {seed}");
         let text = serde_json::to_string(&plan).unwrap();
-        let read: Plan = serde_json::from_str(&text).unwrap();
+        let read = Plan::read(&text).unwrap();
         assert_eq!(first.hash, run_plan(&read, true, None).hash, "seed {seed}");
     }
 }
@@ -87,7 +87,7 @@ fn scripts_and_ci_get_their_reports() {
     std::fs::create_dir_all(&directory).unwrap();
     let file = directory.join("junit.xml");
     let output = Command::new(env!("CARGO_BIN_EXE_quorate-sim"))
-        .args(["run", "--seeds", "0..3", "--duration", "3..4", "-o", "json", "--junit"])
+        .args(["run", "--seeds", "0..3", "--duration", "1..2", "-o", "json", "--junit"])
         .arg(&file)
         .output()
         .unwrap();

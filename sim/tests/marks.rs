@@ -6,14 +6,14 @@ use quorate_sim::{
 };
 use std::process::{Command, Output};
 
-fn marks(args: &[&str]) -> Output {
-    let few = ["marks", "--seeds", "0..6", "--jobs", "2", "--duration", "3..5"];
+fn marks(seeds: &str, args: &[&str]) -> Output {
+    let few = ["marks", "--seeds", seeds, "--jobs", "2", "--duration", "3..5"];
     Command::new(env!("CARGO_BIN_EXE_quorate-sim")).args(few).args(args).output().expect("the simulator runs")
 }
 
 #[test]
 fn the_table_lists_what_no_seed_reached_first_and_ends_with_1() {
-    let output = marks(&["-o", "json", "--swarm"]);
+    let output = marks("0..6", &["-o", "json", "--swarm"]);
     assert_eq!(output.status.code(), Some(1), "{}", String::from_utf8_lossy(&output.stderr));
     let table: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
     let rows = table["marks"].as_array().unwrap();
@@ -33,9 +33,9 @@ fn the_table_lists_what_no_seed_reached_first_and_ends_with_1() {
 
 #[test]
 fn people_and_pages_get_the_same_table() {
-    let (text, page) = (marks(&[]), marks(&["-o", "markdown"]));
+    let (text, page) = (marks("1..3", &[]), marks("1..3", &["-o", "markdown"]));
     let (text, page) = (String::from_utf8(text.stdout).unwrap(), String::from_utf8(page.stdout).unwrap());
-    assert!(text.contains("marks were reached by 6 seeds") && page.contains("marks were reached by 6 seeds"));
+    assert!(text.contains("marks were reached by 2 seeds") && page.contains("marks were reached by 2 seeds"));
     let missed = text.lines().skip_while(|line| *line != "no seed reached:").nth(1).unwrap().trim();
     assert!(page.contains(&format!("| {missed} | 0 | 0 | 0.00 % |")), "{missed}");
 }

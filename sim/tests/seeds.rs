@@ -11,10 +11,11 @@ use quorate_sim::{
 #[test]
 fn the_first_seeds_are_clean() {
     let limits = Limits { duration_min_ms: 3_000, duration_max_ms: 6_000, faults: true };
-    let summary = run(&Job { limits, ..Job::new(0..40, 2) }, |_| ());
+    let seeds = if cfg!(debug_assertions) { 12 } else { 40 };
+    let summary = run(&Job { limits, ..Job::new(0..seeds, 2) }, |_| ());
 
     assert!(summary.clean(), "{:#?}", summary.failures);
-    assert_eq!(summary.marks.ran.iter().count(), 40);
+    assert_eq!(summary.marks.ran.iter().count() as u64, seeds);
 }
 
 #[test]

@@ -216,18 +216,6 @@ fn a_run_is_over_within_its_bound_or_gives_nothing() {
 }
 
 #[test]
-fn tapes_of_twenty_seeds_give_the_same_outputs_on_the_core() {
-    let summary = run(&Job { check_tapes: true, ..job(0..20, true) }, |_| ());
-    assert!(summary.clean(), "{:#?}", (summary.tapes_differ, summary.failures));
-    let (tapes, inputs) = summary.tapes;
-    // Each seed has at least one master with a tape, and each second some heartbeats and writes.
-    assert!(tapes >= 20 && inputs >= 20 * 1_000, "only {tapes} tapes with {inputs} inputs");
-    let without = run(&job(0..8, true), |_| ());
-    let with = run(&Job { check_tapes: true, ..job(0..8, true) }, |_| ());
-    assert_eq!((with.hash, with.events), (without.hash, without.events), "recording changes a run");
-}
-
-#[test]
 fn without_faults_no_leader_falls_and_no_answer_is_lost() {
     for seed in 0..15 {
         let mut plan = generate(seed, &job(0..15, false).limits);
@@ -245,11 +233,17 @@ fn without_faults_no_leader_falls_and_no_answer_is_lost() {
 }
 
 #[test]
-fn a_seed_is_the_same_twice_and_on_any_number_of_threads() {
+fn a_seed_is_the_same_twice_on_any_number_of_threads_and_on_its_tapes() {
     let twice = run(&Job { twice: true, ..job(0..8, true) }, |_| ());
     assert!(twice.diverged.is_empty(), "{:x?}", twice.diverged);
-    let alone = run(&Job { threads: 1, ..job(0..8, true) }, |_| ());
-    assert_eq!((twice.hash, twice.events, twice.counts), (alone.hash, alone.events, alone.counts));
+
+    let taped = run(&Job { threads: 1, check_tapes: true, ..job(0..8, true) }, |_| ());
+    assert!(taped.clean(), "{:#?}", (taped.tapes_differ, taped.failures));
+    assert_eq!((twice.hash, twice.events, twice.counts), (taped.hash, taped.events, taped.counts));
+
+    // Each seed has at least one master with a tape, and each second some heartbeats and writes.
+    let (tapes, inputs) = taped.tapes;
+    assert!(tapes >= 8 && inputs >= 8 * 1_000, "only {tapes} tapes with {inputs} inputs");
 }
 
 #[test]

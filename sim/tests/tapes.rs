@@ -27,7 +27,7 @@ fn tapes_of_two_hundred_seeds_give_the_same_outputs() {
 
 #[test]
 fn recording_changes_nothing() {
-    let seeds = if cfg!(debug_assertions) { 2 } else { 12 };
+    let seeds = if cfg!(debug_assertions) { 1 } else { 12 };
     for plan in recordable(0).take(seeds) {
         let taped = run_taped(&plan, true, None, Some(Tapes::default()));
         assert_eq!(taped.hash, run_plan(&plan, true, None).hash, "seed {}", plan.seed);

@@ -28,12 +28,10 @@ jobs:
       fail-fast: false
       matrix:
         include:
-          - name: lints
-            stages: format lint lint-sim
           - name: tests
-            stages: unit system fuzz
+            stages: unit system fuzz format lint
           - name: simulator
-            stages: sim sim-stack fuzz-core share
+            stages: sim sim-stack fuzz-core share lint-sim
           - name: clients
             stages: sources databases security etcd election http jobs task-users released dependencies
     container:

@@ -30,3 +30,17 @@ pub fn main() -> std::process::ExitCode {
     output::stderr::finish();
     ended.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
+
+/// Like [`main`], but a master supports one more feature level. Only `examples/next_format.rs` calls it.
+///
+/// # Panics
+/// If the core was built without its feature `next-format`.
+#[doc(hidden)]
+#[must_use]
+pub fn main_with_next_format() -> std::process::ExitCode {
+    use quorate_core::level::{FEATURE_LEVEL, SHIPPED_LEVEL};
+    assert_ne!(FEATURE_LEVEL, SHIPPED_LEVEL, "the core has no next format: build with --workspace");
+
+    config::server::USES_NEXT_FORMAT.store(true, std::sync::atomic::Ordering::Relaxed);
+    main()
+}

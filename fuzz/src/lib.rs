@@ -26,6 +26,9 @@ mod tape;
 
 const CLUSTER: ClusterId = ClusterId(77);
 
+// The tests include the programs, which use this name.
+#[cfg(all(test, feature = "full"))]
+extern crate self as quorate_fuzz;
 #[cfg(test)]
 mod tests;
 

@@ -32,15 +32,20 @@ use quorate_net::{
     },
     tls::ClientAuth,
 };
-use std::{fmt::Write as _, path::PathBuf, time::Duration};
+use std::{
+    fmt::Write as _,
+    path::PathBuf,
+    sync::atomic::{AtomicBool, Ordering},
+    time::Duration,
+};
 
 /// `quorate server`.
 #[derive(Clone, Debug)]
 pub(crate) struct ServerRole;
 
-/// The highest feature level that a master supports. A build of the whole workspace gives the core the next format, for the
-/// simulator; only this crate's feature lets a master use that format.
-const PROGRAM_LEVEL: u32 = if cfg!(feature = "next-format") { FEATURE_LEVEL } else { SHIPPED_LEVEL };
+/// Whether a master supports the feature level after the shipped one. A build of the whole workspace gives the core that level, for
+/// the simulator, but a master must use it only in tests of upgrades.
+pub(crate) static USES_NEXT_FORMAT: AtomicBool = AtomicBool::new(cfg!(feature = "next-format"));
 
 /// The default: snapshots depend on the size of the log alone.
 const SNAPSHOT_ENTRIES: u64 = 0;
@@ -274,7 +279,7 @@ impl ServerSettings {
             log_bytes: self.log_bytes(),
             flow: FlowControl::default(),
             snapshot_rate: self.snapshot_rate,
-            level: PROGRAM_LEVEL,
+            level: if USES_NEXT_FORMAT.load(Ordering::Relaxed) { FEATURE_LEVEL } else { SHIPPED_LEVEL },
         }
     }
 

@@ -5,6 +5,8 @@
 
 #[cfg(feature = "full")]
 mod corpus;
+#[cfg(feature = "full")]
+mod programs;
 
 use crate::{
     Target,

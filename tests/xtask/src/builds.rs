@@ -2,7 +2,7 @@
 
 use crate::{
     needs::Need,
-    shell::{Outcome, Run as _, at, cargo, empty_directory, root, target, words},
+    shell::{Outcome, Run as _, WRAPPER, at, cargo, empty_directory, root, target, words},
     step::{Action, Load, Step},
 };
 use std::{
@@ -27,10 +27,12 @@ pub(crate) const HISTORY: Need = Need::Other {
 
 /// The test command of the README.
 pub(crate) const WORKSPACE_TESTS: &str = "test --workspace --locked";
-/// Builds for madsim, in a directory of their own, because every crate is built anew for it.
-pub(crate) const SIMULATED: &str = "--locked --target-dir target-sim --config target.'cfg(all())'.rustflags=['--cfg=madsim','--cfg=tokio_unstable']";
+/// Builds for madsim, in a directory of their own, because every crate is built anew for it. With less inlining and no unrolling,
+/// the build saves more time than the seeds lose.
+const SIMULATED: &str = "--locked --target-dir target-sim --config target.'cfg(all())'.rustflags=['--cfg=madsim','--cfg=tokio_unstable',\
+    '-Cllvm-args=-inline-threshold=75','-Cllvm-args=-unroll-threshold=0','-Cno-vectorize-loops','-Cno-vectorize-slp']";
 /// The crates that have a simulated build. Every command names the same ones, or cargo takes other features and builds again.
-pub(crate) const SIMULATED_CRATES: &str =
+const SIMULATED_CRATES: &str =
     "--profile seeds --package quorate-sim --package quorate-net --package quorate-client";
 
 /// The integration tests that do more in an optimised build. The others would repeat the stage `unit`.
@@ -51,9 +53,14 @@ pub(crate) static SHIPPED: Step = build("build shipped", Load::Builds, || {
     if env::var_os("QUORATE_BIN").is_some() { Ok(()) } else { variant("shipped", "--package quorate") }
 });
 
-/// `quorate` with one more feature level. Beside a test, it is made of the libraries that [`TESTS`] has built.
+/// `quorate` with one more feature level. It is one of the examples that [`TESTS`] builds.
 pub(crate) static NEXT: Step = build("build next", Load::Builds, || {
-    variant("next", "--workspace --bin quorate --test cli --features quorate/next-format")
+    cargo("build --locked --workspace --example next_format").run()?;
+
+    // Tests find the processes of `quorate` by the name of its file.
+    let folder = target("next/debug");
+    empty_directory(&folder)?;
+    fs::hard_link(target("debug/examples/next_format"), folder.join("quorate")).map_err(at(&folder))
 });
 
 pub(crate) static TRACES: Step =
@@ -82,6 +89,7 @@ fn variant(name: &str, arguments: &str) -> Outcome {
         .arg("--target-dir")
         .arg(target(name))
         .env("CARGO_BUILD_BUILD_DIR", target(""))
+        .env_remove(WRAPPER)
         .run()
 }
 

@@ -1,12 +1,12 @@
 //! Stages that only compute: linters, seeds, planted bugs and the fuzz corpus.
 
 use crate::{
-    builds::{self, SIMULATED, SIMULATED_CRATES, WORKSPACE_TESTS, planted_simulator, simulator},
-    shell::{Outcome, Run as _, cargo, counted, files_in, root, target, words},
+    builds::{self, WORKSPACE_TESTS, planted_simulator, simulator},
+    shell::{Outcome, Run as _, WRAPPER, cargo, counted, files_in, lints_on_builds, root, target, words},
     suites::{self, TAPE_UNDER_A_BUG},
     tools,
 };
-use std::{env, path::Path, process::Command, time::SystemTime};
+use std::{env, path::Path, process::Command, thread, time::SystemTime};
 
 /// So many seeds from 0 on reach every mark.
 const SEEDS_FOR_ALL_MARKS: u64 = 20_000;
@@ -27,16 +27,28 @@ pub(crate) fn format() -> Outcome {
     ])
 }
 
-/// Clippy on all targets of the packages that the arguments select, and on the members that those depend on.
+/// Clippy on the targets that the arguments select, and on the members that those depend on.
 fn clippy(arguments: &str) -> Command {
-    if env::var_os("LINT_ON_BUILDS").is_none() {
-        return cargo(&format!("clippy --all-targets {arguments} -- --deny warnings"));
+    let mut clippy = cargo(&format!("clippy {arguments} -- --deny warnings"));
+    clippy.env("CARGO_TARGET_DIR", target(""));
+    clippy
+}
+
+/// Clippy on these targets of the workspace.
+fn lint_workspace(targets: &str) -> Outcome {
+    let arguments = format!("--locked --workspace {targets}");
+    if !lints_on_builds() {
+        return clippy(&arguments).run();
     }
 
-    // Cargo keeps what a wrapper makes apart from the real builds of the members.
-    let mut build = cargo(&format!("build --all-targets --keep-going {arguments}"));
-    build.env("RUSTC_WORKSPACE_WRAPPER", root().join(".ci/lint-only"));
-    build
+    // Clippy is the compiler, and cargo repeats the warnings of whatever is built already.
+    let build = || cargo(&format!("build --keep-going {arguments}"));
+    build().run()?;
+    let messages = build().args(["--quiet", "--message-format", "json"]).read()?;
+    if messages.contains(r#""reason":"compiler-message""#) {
+        return Err("clippy has printed warnings".to_owned());
+    }
+    Ok(())
 }
 
 pub(crate) fn lint() -> Outcome {
@@ -57,19 +69,27 @@ pub(crate) fn lint() -> Outcome {
         words(tools::path("actionlint/bin/actionlint"), "-shellcheck= -pyflakes=")
             .args(files_in(&root().join(".github/workflows"), |_| true)?)
             .check("actionlint"),
-        clippy("--locked --workspace --features quorate/next-format,quorate/otel").check("clippy"),
-        clippy("--locked --manifest-path fuzz/Cargo.toml --features full")
-            .env("CARGO_TARGET_DIR", target(""))
-            .check("clippy of fuzz"),
+        counted("clippy", lint_workspace("--lib --bins --tests --examples --bench *")),
+        counted("clippy of the fuzz targets", lint_workspace("--test fuzz")),
+        // Only net has code for this feature, and an example selects it without changing the features of its dependencies.
+        counted("clippy with traces", lint_workspace("--features quorate/otel --example keys")),
         // No stage builds this, so there is nothing to lint on.
-        cargo("clippy --locked --manifest-path fuzz/Cargo.toml --bins -- --deny warnings")
-            .env("CARGO_TARGET_DIR", target(""))
-            .check("clippy of fuzz, with only the core"),
+        clippy("--locked --manifest-path fuzz/Cargo.toml --bins").check("clippy of fuzz, with only the core"),
     ])
 }
 
+/// Lints what the simulated build consists of. The other tests of its crates have no code for madsim.
 pub(crate) fn lint_simulated() -> Outcome {
-    clippy(&format!("{SIMULATED_CRATES} {SIMULATED}")).check("clippy on madsim")
+    let mut lint = builds::simulated_tests(if lints_on_builds() { "build --keep-going" } else { "clippy" });
+    lint.args(["--lib", "--bins"]).args(builds::only_tests(&builds::STACK_TESTS));
+
+    if lints_on_builds() {
+        // Cargo keeps what another wrapper makes apart from the real builds of the members.
+        lint.env(WRAPPER, root().join(".ci/lint-only"));
+    } else {
+        lint.args(["--", "--deny", "warnings"]);
+    }
+    lint.check("clippy on madsim")
 }
 
 pub(crate) fn fuzz(filter: &[String]) -> Outcome {
@@ -115,13 +135,30 @@ fn core_seeds(count: u64) -> Outcome {
 fn stack_seeds(count: u64) -> Outcome {
     simulate(
         &simulator("quorate-sim-stack"),
-        &format!("run --seeds {} --check-tapes", seed_range(100, count)?),
+        &format!("run --seeds {} --check-tapes", seed_range(110, count)?),
     )
 }
 
 /// Runs these integration tests of the simulated build.
 fn simulated_tests(names: &[&str]) -> Outcome {
     builds::simulated_tests("test --no-fail-fast").args(builds::only_tests(names)).run()
+}
+
+/// The unit tests of the core and a few seeds, side by side and built incrementally.
+pub(crate) fn core(filter: &[String]) -> Outcome {
+    let incremental = |arguments: &str| {
+        let mut command = cargo(arguments);
+        command.env("CARGO_INCREMENTAL", "1");
+        command
+    };
+    let mut tests = incremental("test --locked --package quorate-core --all-features --lib --");
+    let mut seeds = incremental("run --locked --package quorate-sim --bin quorate-sim -- run --no-shrink");
+    seeds.args(["--seeds", &seed_range(0, 12)?, "--duration", "3..6"]);
+
+    thread::scope(|scope| {
+        let seeds = scope.spawn(|| seeds.check("twelve short seeds"));
+        all([tests.args(filter).run(), seeds.join().expect("running a command does not panic")])
+    })
 }
 
 pub(crate) fn sim() -> Outcome {
@@ -131,7 +168,7 @@ pub(crate) fn sim() -> Outcome {
 
     all([
         simulated_tests(&builds::OPTIMISED_TESTS),
-        simulate(&program, "run --seeds 0..50 --check-determinism"),
+        simulate(&program, "run --seeds 0..50 --duration 5..15 --check-determinism"),
         core_seeds(count),
         simulate(&program, "latency --ceilings --seeds 0..30"),
         simulate(&program, "fleet --executors 1000"),
@@ -140,12 +177,15 @@ pub(crate) fn sim() -> Outcome {
 }
 
 pub(crate) fn sim_stack() -> Outcome {
-    let count = seeds("SIM_STACK_SEEDS", 20)?;
+    let count = seeds("SIM_STACK_SEEDS", 10)?;
     all([simulated_tests(&builds::STACK_TESTS), stack_seeds(count)])
 }
 
 pub(crate) fn long_seeds() -> Outcome {
     let mut migration = cargo("test --locked --profile seeds --package quorate-migration-sim");
+    // Only these seeds run that crate for long enough to repay optimising it.
+    migration.args(["--config", "profile.seeds.package.quorate-migration.opt-level=2"]);
+
     all([
         builds::simulated_tests("test")
             .args(["--test", "plans", "--", "--ignored", "no_real_bug_is_open"])

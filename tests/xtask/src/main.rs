@@ -35,10 +35,10 @@ Options:
 const EXAMPLES: &str = "
 Environment:
   QUORATE_BIN      the program to test in the place of one that is built
-  LINT_ON_BUILDS   if set, clippy reads built dependencies: faster where all is built once, as in CI
-  SIM_FIRST        the first seed of the stages sim, sim-stack and seeds, to try fresh ones
+  LINT_ON_BUILDS   if set, clippy compiles the tests while it lints them: faster where all is built once, as in CI
+  SIM_FIRST        the first seed of the stages core, sim, sim-stack and seeds, to try fresh ones
   SIM_SEEDS        seeds of the stage sim; from 20000 on they must reach all marks  [default: 20]
-  SIM_STACK_SEEDS  seeds of the stage sim-stack, behind the 100 of its tests  [default: 20]
+  SIM_STACK_SEEDS  seeds of the stage sim-stack, after the 110 of its tests  [default: 10]
   ETCD_RELEASES    folders with the programs of more versions of etcd, by colons, for the stage etcd
   ETCD_SEEDS       random logs of each version of etcd that are replayed there  [default: 1]
   ETCD_TABLE       --write renews the table of docs/reference/etcd-compatibility.md

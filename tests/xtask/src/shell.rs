@@ -21,6 +21,14 @@ pub(crate) fn target(path: &str) -> PathBuf {
     root().join(env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into())).join(path)
 }
 
+/// The variable that names a program through which cargo compiles the members of the workspace.
+pub(crate) const WRAPPER: &str = "RUSTC_WORKSPACE_WRAPPER";
+
+/// Whether clippy is the compiler of unoptimised builds.
+pub(crate) fn lints_on_builds() -> bool {
+    env::var_os("LINT_ON_BUILDS").is_some()
+}
+
 /// A program that runs in the root of the checkout, and asks no questions.
 pub(crate) fn command(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new(program);
@@ -32,6 +40,11 @@ pub(crate) fn command(program: impl AsRef<OsStr>) -> Command {
         if text.starts_with("CARGO_PKG_") || text.starts_with("CARGO_MANIFEST_") {
             command.env_remove(&name);
         }
+    }
+
+    // Tests call cargo too, and would build everything again with another wrapper.
+    if lints_on_builds() {
+        command.env(WRAPPER, root().join(".ci/lint-and-build"));
     }
     command
 }

@@ -61,7 +61,7 @@ const ALONE: &[Need] = &[Need::Namespaces, IP];
 const SYSTEM: &[Need] = &[Need::Root, IP, EXT4, SYSTEMD];
 
 #[rustfmt::skip]
-pub(crate) static STAGES: [Stage; 47] = [
+pub(crate) static STAGES: [Stage; 48] = [
     Stage { tier: QUICK, about: "`cargo test --workspace`: unit, property, scenario and layout tests, seeds, processes on loopback",
         step: Step { name: "unit", load: Crowds, needs: &[], after: &[&TESTS], action: Filtered(suites::unit) } },
 
@@ -145,6 +145,8 @@ pub(crate) static STAGES: [Stage; 47] = [
     Stage { tier: LONG, about: "counts instructions, allocations, copies and system calls of requests, and holds them to their ceilings",
         step: Step { name: "counts", load: Crowds, needs: ALONE, after: &[&RELEASE, &PYTHON, &VALGRIND], action: Filtered(suites::counts) } },
 
+    Stage { tier: None, about: "the quick loop for a change of the core: its unit tests and twelve seeds, built incrementally",
+        step: Step { name: "core", load: Builds, needs: &[], after: &[], action: Filtered(checks::core) } },
     Stage { tier: None, about: "all end-to-end tests, those of `unit` and of `system`",
         step: Step { name: "e2e", load: Crowds, needs: SYSTEM, after: &[&TESTS, &SHIPPED, &NEXT], action: Filtered(suites::e2e) } },
     Stage { tier: None, about: "measures this machine, which should be idle, and writes the figures of docs/reference/performance.md",

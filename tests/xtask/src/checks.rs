@@ -251,3 +251,23 @@ fn same_without_bugs() -> Outcome {
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::fs;
+
+    /// The stages build the feature `full` only through `tests/fuzz`, so they would miss a dependency that `fuzz` lacks.
+    #[test]
+    fn both_manifests_of_the_fuzz_targets_have_the_same_dependencies() {
+        let dependencies = |manifest: &str| {
+            let text = fs::read_to_string(root().join(manifest)).unwrap();
+            let full = text.lines().find(|line| line.starts_with("full = ")).unwrap().to_owned();
+            let table =
+                text.lines().skip_while(|line| *line != "[dependencies]").take_while(|line| !line.is_empty());
+            (full, Vec::from_iter(table.filter_map(|line| line.split([' ', '.']).next().map(str::to_owned))))
+        };
+
+        assert_eq!(dependencies("fuzz/Cargo.toml"), dependencies("tests/fuzz/Cargo.toml"));
+    }
+}

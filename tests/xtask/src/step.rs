@@ -61,12 +61,12 @@ impl Action {
 }
 
 impl Load {
-    /// What only computes gets the processor time that servers leave; first the builds that they wait for.
+    /// What only computes gets the processor time that servers leave. The simulator's build gets an equal share of that,
+    /// because it compiles one large crate after the other, and would otherwise end the run on a single core.
     const fn niceness(self) -> &'static str {
         match self {
             Self::Waits | Self::Crowds => "0",
-            Self::Builds | Self::Fetches => "12",
-            Self::Simulates => "19",
+            Self::Builds | Self::Fetches | Self::Simulates => "12",
         }
     }
 }

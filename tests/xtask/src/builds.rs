@@ -27,10 +27,8 @@ pub(crate) const HISTORY: Need = Need::Other {
 
 /// The test command of the README.
 pub(crate) const WORKSPACE_TESTS: &str = "test --workspace --locked";
-/// Builds for madsim, in a directory of their own, because every crate is built anew for it. With less inlining and no unrolling,
-/// the build saves more time than the seeds lose.
-const SIMULATED: &str = "--locked --target-dir target-sim --config target.'cfg(all())'.rustflags=['--cfg=madsim','--cfg=tokio_unstable',\
-    '-Cllvm-args=-inline-threshold=75','-Cllvm-args=-unroll-threshold=0','-Cno-vectorize-loops','-Cno-vectorize-slp']";
+/// Builds for madsim, in a directory of their own, because every crate is built anew for it.
+const SIMULATED: &str = "--locked --target-dir target-sim --config target.'cfg(all())'.rustflags=['--cfg=madsim','--cfg=tokio_unstable']";
 /// The crates that have a simulated build. Every command names the same ones, or cargo takes other features and builds again.
 const SIMULATED_CRATES: &str =
     "--profile seeds --package quorate-sim --package quorate-net --package quorate-client";

@@ -61,7 +61,7 @@ impl Action {
 }
 
 impl Load {
-    /// What only computes gets the processor time that servers leave. The simulator's build gets an equal share of that,
+    /// Builds and simulations get the CPU time that servers leave. The simulator's build gets an equal share of it,
     /// because it compiles one large crate after the other, and would otherwise end the run on a single core.
     const fn niceness(self) -> &'static str {
         match self {

@@ -1,5 +1,18 @@
 //! The pure state machines of Quorate: election, jobs, failover and segment assignment, without any IO.
 //!
+//! | Subject | Where its transitions are decided |
+//! |---|---|
+//! | Leader election | [`quorate_raft`], in `core/raft/src/election.rs` |
+//! | Jobs and tasks | [`state/jobs/states/job.rs`][job], then [`task.rs`][task] |
+//! | Failover | [`state/jobs/states/executor.rs`][executor], then [`task.rs`][task] |
+//! | Segment assignment | [`state/catalog/states/segment.rs`][segment], then [`replica.rs`][replica] |
+//!
+//! [job]: ../src/quorate_core/state/jobs/states/job.rs.html
+//! [task]: ../src/quorate_core/state/jobs/states/task.rs.html
+//! [executor]: ../src/quorate_core/state/jobs/states/executor.rs.html
+//! [segment]: ../src/quorate_core/state/catalog/states/segment.rs.html
+//! [replica]: ../src/quorate_core/state/catalog/states/replica.rs.html
+//!
 //! # The contract
 //!
 //! A [`Node`] is one master. It reads no clock, starts no thread, does no IO and has no randomness of its own: its driver

@@ -16,6 +16,7 @@ mod places;
 mod query;
 mod report;
 mod segment;
+mod states;
 mod statistics;
 mod table;
 mod tenants;

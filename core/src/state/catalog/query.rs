@@ -2,6 +2,7 @@
 
 use super::{
     Tables,
+    states::segment::{self as machine, Event},
     table::{ALL_PARTITIONS, ALL_SEGMENTS, beside, missing},
 };
 use crate::{
@@ -68,7 +69,7 @@ impl Tables {
             page.fill(ids.filter_map(|id| catalog.segments.get(&id)).map(|it| &it.released));
         // A drop changes only the record of the collection or partition, so the segments still have their old state.
         for segment in segments.iter_mut().filter(|segment| catalog.is_dropped(segment)) {
-            segment.set_state(pb::SegmentState::Dropped);
+            machine::update(segment, Event::ParentDropped);
         }
         Ok(Body::ListSegments(pb::ListSegmentsReply { segments, more }))
     }

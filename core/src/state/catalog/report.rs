@@ -1,4 +1,5 @@
-//! Closes segments: by what writers report, and on request.
+//! Turns writers' reports and users' requests into events for `states/segment.rs`, and carries out the
+//! effects.
 //!
 //! The clock for these decisions is the timestamp up to which a writer has read its channel. While nothing is read, no segment
 //! is closed.
@@ -6,6 +7,7 @@
 use super::{
     Txn, places,
     segment::in_range,
+    states::segment::{self as machine, Effect, Event},
     statistics,
     table::{Segment, Table},
 };
@@ -80,44 +82,39 @@ pub(crate) fn move_on(
         open.iter().filter(|it| flushed.contains(&it.id)).try_for_each(|it| require_whole(it, &rows))?;
     }
 
-    for old in open {
+    'segments: for old in open {
         let id = SegmentId(old.id);
         let mut segment = old.as_ref().clone();
         let rows_read = rows.get(&id.0).copied().unwrap_or(0);
         read(&mut segment, rows_read, read_below);
 
-        if segment.state() == SegmentState::Growing && is_done(&segment, segment_rows, read_below) {
-            segment.set_state(SegmentState::Sealed);
-        }
+        // The writer may be the successor of the one that has read the rows, and still be reading them again.
+        let has_all = request.read_below >= segment.assigned_until && rows_read >= segment.rows;
+        let is_stored = flushed.contains(&id.0);
 
-        // All room that was given out has expired, so no row can come any more.
-        if segment.state() == SegmentState::Sealed && segment.rooms.is_empty() {
-            segment.set_state(SegmentState::Flushing);
-            segment.facts.closed = at.0;
-            statistics::delete(txn, id);
-        }
-        mark::hit_if(segment.state() == SegmentState::Sealed, CoverageMark::SegmentWaits);
-
-        if segment.state() == SegmentState::Flushing {
-            if !flushed.contains(&id.0) {
-                // It may be the successor of the writer that has read the rows, and still be reading them again.
-                let has_all = request.read_below >= segment.assigned_until && rows_read >= segment.rows;
-                if has_all || !checks_rows {
-                    reply.flush.push(id.0);
+        // One report can take a segment through several states, so the order matters.
+        let events = [
+            is_done(&segment, segment_rows, read_below).then_some(Event::SealDue),
+            segment.rooms.is_empty().then_some(Event::ReservationsExpired),
+            (!is_stored && (has_all || !checks_rows)).then_some(Event::WriterCaughtUp),
+            is_stored.then_some(Event::Stored { rows: segment.rows }),
+        ];
+        for event in events.into_iter().flatten() {
+            match machine::apply(&mut segment, event) {
+                Effect::Ignore | Effect::Update => {}
+                Effect::Close => {
+                    segment.facts.closed = at.0;
+                    statistics::delete(txn, id);
                 }
-            } else if segment.rows == 0 {
-                txn.delete::<Segment>(&id);
-                continue;
-            } else {
-                segment.set_state(SegmentState::Flushed);
-                segment.facts.reserved = None;
-                segment.facts.location = locations.get(&id.0).map_or_else(String::new, |it| (*it).to_owned());
-                segment.facts.handing_over = places::flushed(txn, &segment, locations.contains_key(&id.0));
-                if !segment.facts.handing_over {
-                    segment.facts.start.clear();
+                Effect::RequestFlush => reply.flush.push(id.0),
+                Effect::Publish => publish(txn, &mut segment, locations.get(&id.0).copied()),
+                Effect::Delete => {
+                    txn.delete::<Segment>(&id);
+                    continue 'segments;
                 }
             }
         }
+        mark::hit_if(segment.state() == SegmentState::Sealed, CoverageMark::SegmentWaits);
 
         if segment != *old {
             txn.put(&id, segment);
@@ -125,6 +122,16 @@ pub(crate) fn move_on(
     }
 
     Ok(reply)
+}
+
+/// Records where a flushed segment is stored, and offers it to the query nodes.
+fn publish(txn: &mut Txn<'_>, segment: &mut Segment, location: Option<&str>) {
+    segment.facts.reserved = None;
+    segment.facts.location = location.unwrap_or_default().to_owned();
+    segment.facts.handing_over = places::flushed(txn, segment, location.is_some());
+    if !segment.facts.handing_over {
+        segment.facts.start.clear();
+    }
 }
 
 /// Refuses the word that a segment is stored from a writer which has fewer of its rows than were reported before.
@@ -228,7 +235,7 @@ pub(crate) fn seal_all(txn: &mut Txn<'_>) {
 
     for id in growing {
         txn.edit(&id, |segment: &mut Segment| {
-            segment.set_state(SegmentState::Sealed);
+            machine::update(segment, Event::Restored);
             segment.facts.reserved = None;
         });
     }
@@ -237,7 +244,7 @@ pub(crate) fn seal_all(txn: &mut Txn<'_>) {
 fn seal_these(txn: &mut Txn<'_>, segments: Vec<Arc<Segment>>) {
     for segment in segments {
         let mut segment = segment.as_ref().clone();
-        segment.set_state(SegmentState::Sealed);
+        machine::update(&mut segment, Event::SealRequested);
         txn.put(&SegmentId(segment.id), segment);
     }
 }

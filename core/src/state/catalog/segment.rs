@@ -4,7 +4,7 @@
 //! proxy may use it until then. So no segment gets more rows than it can hold, whichever answers, proxies or leaders are lost.
 
 use super::{
-    Txn,
+    Txn, states,
     table::{IDS_OF_ENTRY, Segment, Table, missing},
 };
 use crate::{
@@ -13,7 +13,7 @@ use crate::{
     refuse::{exhausted, invalid},
     types::{CollectionId, PartitionId, SegmentId, Timestamp},
 };
-use pb::{SegmentState, client_reply::Body};
+use pb::client_reply::Body;
 use quorate_proto::{message, v1 as pb, v2};
 
 const _: () = assert!(
@@ -88,9 +88,8 @@ fn assign_one(
             collection: demand.collection,
             partition: partition.0,
             channel: demand.channel,
-            state: SegmentState::Growing.into(),
             opened: at.0,
-            ..Default::default()
+            ..states::segment::initial()
         };
 
         // What a writer has read by now was in the row log before any row of this segment.

@@ -5,6 +5,7 @@
 
 use super::{
     Tables, Txn,
+    states::segment::{self as machine, Event},
     table::{ALL_SEGMENTS, Segment, Statistics, Table, beside, missing},
 };
 use crate::{
@@ -102,9 +103,9 @@ pub(crate) fn report(txn: &mut Txn<'_>, request: &pb::ReportStatisticsRequest, a
             }
             Ok(old) => {
                 let closed = old.facts.closed;
-                if memory_bytes > full && old.state() == SegmentState::Growing {
+                if memory_bytes > full && machine::accepts(old, Event::MemoryExceeded) {
                     mark::hit(CoverageMark::SegmentOutgrown);
-                    txn.edit(&id, |segment: &mut Segment| segment.set_state(SegmentState::Sealed));
+                    txn.edit(&id, |segment: &mut Segment| machine::update(segment, Event::MemoryExceeded));
                     reply.sealed.push(segment);
                 }
 

@@ -6,7 +6,7 @@
 //! | module | what it decides |
 //! |---|---|
 //! | `facts`, `compat` | jobs and tasks with typed facts, and how released records encode those |
-//! | `states` | what the state of one record means |
+//! | `states` | the state machines of jobs, tasks and executors, and what their states mean |
 //! | `slots`, `legacy` | the ledger of slots, and the frozen placer of submitted jobs |
 //! | `tables` | the indexes over all records |
 //! | `lifecycle` | single steps: create, assign, cancel, end, delete |
@@ -196,7 +196,7 @@ impl Feature for Tables {
 
     fn lease_expired(&mut self, txn: &mut ApplyTxn<'_>, lease: &pb::Lease) {
         if let Some(Holder::Executor(executor)) = lease.holder {
-            fleet::gone(&mut txn.with(self), ExecutorId(executor), true);
+            fleet::lease_expired(&mut txn.with(self), ExecutorId(executor));
         }
     }
 

@@ -36,6 +36,7 @@ mod staying_up;
 mod system;
 mod tails;
 mod ticks;
+pub(super) mod transitions;
 pub(super) mod users;
 
 use super::{Applied, ApplyContext, FullApplied, Space, State};

@@ -1,8 +1,12 @@
 //! The steps of one place: copies are made, loaded and released, and it enters and leaves the routes.
 
 use super::{
-    super::{Tables, Txn, table::Segment},
-    table::{serves, staying, stays},
+    super::{
+        Tables, Txn,
+        states::replica::{self, Effect, Event},
+        table::Segment,
+    },
+    table::{serves, staying},
 };
 use crate::{
     command::row_bytes,
@@ -77,11 +81,22 @@ pub(super) fn choose_node(tables: &Tables, place: &v2::Place) -> Option<(u64, Pa
 }
 
 pub(super) fn add_copy(txn: &Txn<'_>, place: &mut v2::Place, node: ParticipantId) {
-    place.copies.push(message!(v2::Copy {
-        node: node.0,
-        state: CopyState::Loading.into(),
-        epoch: txn.index.0
-    }));
+    place.copies.push(replica::initial(node, txn.index));
+}
+
+/// Passes an event to the state machine of the replica at this position, and carries out the effect.
+pub(super) fn handle(place: &mut v2::Place, at: usize, event: Event) {
+    match replica::apply(&mut place.copies[at], event) {
+        Effect::Ignore | Effect::Update => {}
+        Effect::Delete => _ = place.copies.remove(at),
+    }
+}
+
+/// Like [`handle`], for the replica on a node. A node holds at most one replica of a segment.
+pub(super) fn handle_on(place: &mut v2::Place, node: ParticipantId, event: Event) {
+    if let Some(at) = place.copies.iter().position(|copy| copy.node == node.0) {
+        handle(place, at, event);
+    }
 }
 
 /// Adds copies until a place has its replicas, or no node has room. Returns whether it has added any.
@@ -92,15 +107,15 @@ pub(super) fn fill_up(txn: &Txn<'_>, place: &mut v2::Place) -> bool {
     while staying(place) < place.replicas {
         // A copy whose successor has failed, or whose node is no longer drained, is cheaper than a new one.
         let bound = tenant_nodes(tables, place);
-        let may_stay = |copy: &&mut v2::Copy| {
+        let may_stay = |copy: &v2::Copy| {
             let is_open = tables.places.fill_of(ParticipantId(copy.node)).is_some();
             copy.state() == CopyState::Leaving
                 && is_open
                 && bound.is_none_or(|nodes| nodes.contains(&copy.node))
         };
 
-        if let Some(copy) = place.copies.iter_mut().find(may_stay) {
-            copy.set_state(CopyState::Loaded);
+        if let Some(at) = place.copies.iter().position(may_stay) {
+            handle(place, at, Event::Reinstated);
         } else if let Some((_, node)) = choose_node(tables, place) {
             add_copy(txn, place, node);
         } else {
@@ -114,16 +129,16 @@ pub(super) fn fill_up(txn: &Txn<'_>, place: &mut v2::Place) -> bool {
 fn release_surplus(place: &mut v2::Place) {
     for state in [CopyState::Loading, CopyState::Loaded] {
         while staying(place) > place.replicas
-            && let Some(copy) = place.copies.iter_mut().rfind(|copy| copy.state() == state)
+            && let Some(at) = place.copies.iter().rposition(|copy| copy.state() == state)
         {
-            copy.set_state(CopyState::Releasing);
+            handle(place, at, Event::Surplus);
         }
     }
 
     while place.copies.iter().filter(|copy| serves(copy)).count() > place.replicas as usize
-        && let Some(copy) = place.copies.iter_mut().find(|copy| copy.state() == CopyState::Leaving)
+        && let Some(at) = place.copies.iter().position(|copy| copy.state() == CopyState::Leaving)
     {
-        copy.set_state(CopyState::Releasing);
+        handle(place, at, Event::Surplus);
     }
 }
 
@@ -192,9 +207,7 @@ pub(super) fn retire(txn: &mut Txn<'_>, mut place: v2::Place) {
 
 /// Has the copy on a node replaced: one that is loaded serves until then.
 pub(super) fn vacate(place: &mut v2::Place, node: ParticipantId) {
-    for copy in place.copies.iter_mut().filter(|copy| copy.node == node.0 && stays(copy)) {
-        copy.set_state(if serves(copy) { CopyState::Leaving } else { CopyState::Releasing });
-    }
+    handle_on(place, node, Event::Evicted);
 }
 
 /// Has the leader search for places, because there may be more room or more need than at its last search.

@@ -1,8 +1,11 @@
 //! What users and query nodes ask for: collections are loaded and released, nodes come and go, and report on their copies.
 
 use super::{
-    super::Txn,
-    copies::{save, wake},
+    super::{
+        Txn,
+        states::replica::{self, Event},
+    },
+    copies::{handle, save, wake},
 };
 use crate::{
     refuse::{invalid, not_found, precondition},
@@ -167,18 +170,10 @@ fn rescan_other_tenants(txn: &mut Txn<'_>, node: ParticipantId) {
 /// Takes a query node's word that it has loaded and released copies. What is about no present copy has come late, and is skipped.
 pub(crate) fn report(txn: &mut Txn<'_>, request: &v2::ReportCopiesRequest) -> Result<(), pb::Refusal> {
     let node = joined(txn, request.participant)?;
-    let find = |txn: &Txn<'_>, key: v2::CopyKey, state: CopyState| {
-        let place = txn.tables().places.place(SegmentId(key.segment))?;
-        let is_meant =
-            |copy: &v2::Copy| copy.node == node.0 && copy.epoch == key.epoch && copy.state() == state;
-        Some((place.copies.iter().position(is_meant)?, place.clone()))
-    };
 
     for loaded in &request.loaded {
-        let Some((at, mut place)) = find(txn, loaded.copy.unwrap_or_default(), CopyState::Loading) else {
-            continue;
-        };
-        place.copies[at].set_state(CopyState::Loaded);
+        let key = loaded.copy.unwrap_or_default();
+        let Some(mut place) = after_report(txn, node, key, Event::LoadReported) else { continue };
         if loaded.memory_bytes > 0 {
             place.memory_bytes = loaded.memory_bytes;
         }
@@ -186,13 +181,24 @@ pub(crate) fn report(txn: &mut Txn<'_>, request: &v2::ReportCopiesRequest) -> Re
     }
 
     for released in &request.released {
-        let Some((at, mut place)) = find(txn, *released, CopyState::Releasing) else { continue };
-        place.copies.remove(at);
+        let Some(place) = after_report(txn, node, *released, Event::ReleaseReported) else { continue };
         save(txn, place);
     }
 
     wake(txn);
     Ok(())
+}
+
+/// The record to save after a node's report on one replica, or `None` if the report is outdated.
+fn after_report(txn: &Txn<'_>, node: ParticipantId, key: v2::CopyKey, event: Event) -> Option<v2::Place> {
+    let place = txn.tables().places.place(SegmentId(key.segment))?;
+    let at = place.copies.iter().position(|copy| copy.node == node.0 && copy.epoch == key.epoch)?;
+
+    replica::accepts(&place.copies[at], event).then(|| {
+        let mut place = place.clone();
+        handle(&mut place, at, event);
+        place
+    })
 }
 
 /// The id of a query node that takes segments, and is still heard.

@@ -4,9 +4,10 @@
 use super::{
     super::{
         Tables, Txn,
+        states::replica::Event,
         table::{ALL_SEGMENTS, beside},
     },
-    copies::{add_copy, choose_node, fill_up, new_place, save, tenant_nodes, vacate, wake},
+    copies::{add_copy, choose_node, fill_up, handle_on, new_place, save, tenant_nodes, vacate, wake},
     table::{Table, fill, staying},
 };
 use crate::{
@@ -70,7 +71,7 @@ fn clear_node(txn: &mut Txn<'_>, node: ParticipantId, most: usize) -> usize {
     if ids.is_empty() {
         txn.delete::<v2::QueryNode>(&node);
     }
-    change_each(txn, ids, |place| place.copies.retain(|copy| copy.node != node.0))
+    change_each(txn, ids, |place| handle_on(place, node, Event::NodeGone))
 }
 
 /// Brings the next segments of a collection into line with its load.

@@ -56,7 +56,7 @@ pub(crate) struct Table {
 }
 
 /// Whether a copy counts towards the replicas of its segment.
-pub(super) fn stays(copy: &v2::Copy) -> bool {
+fn stays(copy: &v2::Copy) -> bool {
     matches!(copy.state(), CopyState::Loading | CopyState::Loaded)
 }
 

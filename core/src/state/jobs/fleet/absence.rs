@@ -1,18 +1,21 @@
 //! Executors that are cut off, and have tasks that run on without a lease.
 //!
-//! When the lease of such an executor ends, its other tasks move as always. But it stays registered, and its lease begins again. Each
-//! further end frees what need not stay any more, and the executor goes with its last task. A heartbeat ends the absence.
+//! This module works out which tasks survive, and for how long. `states/executor.rs` decides what
+//! becomes of the executor.
 
-use super::{aside, attempts};
+use super::{attempts, carry_out, liveness};
 use crate::{
     state::jobs::{
-        lifecycle::reservations,
-        states::{is_active, is_applied_service, is_emptied},
+        states::{
+            executor::{Event, Expiry, Liveness, transition},
+            is_active, is_applied_service, is_emptied,
+            task::Ending,
+        },
         tables::{Tables, Txn},
     },
     types::{ClusterTime, ExecutorId, JobId, TaskKey},
 };
-use quorate_proto::{v1::TaskState, v2};
+use quorate_proto::v1::TaskState;
 
 /// When a task is replaced whose executor is absent since this time. `None`: it does not run on.
 pub(crate) fn replaced_at(tables: &Tables, key: &TaskKey, since: ClusterTime) -> Option<ClusterTime> {
@@ -39,37 +42,19 @@ impl Tables {
 pub(crate) fn outlives_lease(txn: &mut Txn<'_>, id: ExecutorId) -> bool {
     let tables = txn.tables();
     let since = tables.fleet.absences.get(&id).copied().unwrap_or(txn.time);
-    let (staying, lost): (Vec<_>, Vec<_>) =
+    let (surviving, lost): (Vec<_>, Vec<_>) =
         tables.jobs.slots.held(id).cloned().partition(|key| replaced_at(tables, key, since) > Some(txn.time));
+    let has_restarted = tables.fleet.successor(id).is_some();
+    let is_drained = tables.fleet.get(id).is_some_and(is_emptied);
+    let expiry = Expiry { surviving, lost, since, has_restarted, is_drained };
 
-    // An executor that has started again has lost its processes. By a drain, an operator says that it is not to be waited for.
-    let is_given_up = tables.fleet.successor(id).is_some() || tables.fleet.get(id).is_none_or(is_emptied);
-    if staying.is_empty() || is_given_up {
-        return false;
-    }
-
-    lost.iter().for_each(|key| attempts::executor_gone(txn, key, true));
-    reservations::release_on(txn, id);
-    aside::close(txn, id, "it is cut off");
-
-    let mut absence = v2::ExecutorAbsence::default();
-    absence.executor = id.0;
-    absence.since_ms = since.0;
-    txn.put(&id, absence);
-    staying.into_iter().for_each(|key| txn.mark_dirty(key.job));
-    true
-}
-
-/// Ends the absence of an executor, if it has one.
-pub(crate) fn end(txn: &mut Txn<'_>, id: ExecutorId) {
-    if !txn.tables().fleet.absences.contains_key(&id) {
-        return;
-    }
-
-    txn.delete::<v2::ExecutorAbsence>(&id);
-    aside::open(txn, id);
-    for key in Vec::from_iter(txn.tables().jobs.slots.held(id).cloned()) {
-        txn.mark_dirty(key.job);
+    match transition(liveness(tables, id), Event::LeaseExpired(expiry)) {
+        // The caller now ends the lease for all features, and `fleet::lease_expired` performs the failover.
+        (Liveness::Gone, _) => false,
+        (next, effect) => {
+            carry_out(txn, id, next, effect);
+            true
+        }
     }
 }
 
@@ -86,6 +71,6 @@ pub(crate) fn replace_overdue(txn: &mut Txn<'_>, id: &JobId) -> Option<u64> {
     });
     let (due, later): (Vec<_>, Vec<_>) = absent.partition(|(_, at)| *at <= txn.time);
 
-    due.iter().for_each(|(key, _)| attempts::executor_gone(txn, key, true));
+    due.iter().for_each(|(key, _)| attempts::executor_gone(txn, key, Ending::ExecutorLost));
     later.into_iter().map(|(_, at)| at.0).min()
 }

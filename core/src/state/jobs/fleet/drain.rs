@@ -3,7 +3,7 @@
 //! The operator's wish is in the executor's record while it is registered, and in a record of its own while it is away: so it
 //! still holds when the executor's process or machine restarts.
 
-use super::{aside, find};
+use super::{aside, find, handle};
 use crate::{
     level::V2_LEVEL,
     limits::DRAINED_EXECUTORS,
@@ -11,7 +11,10 @@ use crate::{
     refuse::precondition,
     state::{
         RecordKey,
-        jobs::tables::{Txn, executors::without_operators, machine::Machine},
+        jobs::{
+            states::executor::Event,
+            tables::{Txn, executors::without_operators, machine::Machine},
+        },
     },
     types::ExecutorId,
 };
@@ -107,9 +110,7 @@ fn is_same(level: u32, one: &pb::DrainedExecutor, other: &pb::DrainedExecutor) -
 pub(crate) fn remove_at_once(txn: &mut Txn<'_>, id: ExecutorId) -> Result<(), pb::Refusal> {
     let executor = find(txn, id)?;
     mark::hit_if(executor.removing, CoverageMark::RemovedTwice);
-    if !executor.removing {
-        txn.put(&id, pb::Executor { removing: true, ..executor.as_ref().clone() });
-    }
+    handle(txn, id, Event::Removed);
     Ok(())
 }
 
@@ -127,9 +128,7 @@ pub(crate) fn remove_empty(txn: &mut Txn<'_>) {
     let empty = |id: &&ExecutorId| tables.jobs.slots.used(**id) == 0;
     for id in tables.fleet.leaving.iter().filter(empty).copied().collect::<Vec<_>>() {
         mark::hit(CoverageMark::DrainLeft);
-        if let Some(executor) = txn.tables().fleet.get(id).cloned() {
-            txn.put(&id, pb::Executor { removing: true, ..executor });
-        }
+        handle(txn, id, Event::Removed);
     }
 }
 

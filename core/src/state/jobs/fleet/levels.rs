@@ -1,9 +1,12 @@
 //! Which options of jobs each executor knows. It says so in its heartbeats, so one that registered before the masters were upgraded
 //! need not register again.
 
-use super::absence;
+use super::handle;
 use crate::{
-    state::jobs::tables::{Tables, Txn},
+    state::jobs::{
+        states::executor::Event,
+        tables::{Tables, Txn},
+    },
     types::{ExecutorId, Incarnation},
 };
 use quorate_proto::v2;
@@ -21,14 +24,14 @@ pub(crate) fn record(txn: &mut Txn<'_>, id: ExecutorId, incarnation: Incarnation
 
     // Placement and system jobs look at the executors whose own records an entry has written.
     txn.put(&id, executor);
-    absence::end(txn, id);
+    handle(txn, id, Event::Heartbeat);
     true
 }
 
 /// Deletes the level and the absence of an executor that is gone.
 pub(crate) fn forget(txn: &mut Txn<'_>, id: ExecutorId) {
     if txn.tables().executor_level(id).is_some() {
-        absence::end(txn, id);
+        handle(txn, id, Event::LevelForgotten);
         txn.delete::<v2::ExecutorLevel>(&id);
     }
 }

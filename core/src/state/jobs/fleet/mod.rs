@@ -1,4 +1,5 @@
-//! Executors register and leave here. The submodules handle what they report, what they are to run, and their drains.
+//! Registers executors, and carries out the effects of `states/executor.rs`, which describes failover.
+//! The submodules handle what executors report, what they are to run, and their drains.
 
 pub(crate) mod absence;
 pub(crate) mod aside;
@@ -13,10 +14,14 @@ pub(crate) mod shunning;
 
 use super::{
     lifecycle::reservations,
+    states::{
+        executor::{Effect, Event, Expiry, Liveness, transition},
+        task::Ending,
+    },
     tables::{Tables, Txn},
 };
 use crate::{
-    level::{DEDICATED_LEVEL, JOBS_LEVEL},
+    level::{DEDICATED_LEVEL, JOBS_LEVEL, OPERATED_LEVEL},
     limits::{EXECUTORS, FLEET},
     mark::{self, CoverageMark},
     offer,
@@ -29,7 +34,7 @@ use crate::{
     types::{ExecutorId, Incarnation, LeaseId},
 };
 use pb::{client_reply::Body, lease::Holder};
-use quorate_proto::v1 as pb;
+use quorate_proto::{message, v1 as pb, v2};
 use std::sync::Arc;
 
 /// An executor as clients see it; with the attempts that it holds if `attempts`.
@@ -65,7 +70,7 @@ pub(crate) fn register(
     {
         mark::hit(CoverageMark::RegisterReplaces);
         let lease = LeaseId(former.lease);
-        gone(txn, ended.0, false);
+        handle(txn, ended.0, Event::Left);
         txn.release_lease(lease);
     }
     mark::hit_when(
@@ -114,18 +119,67 @@ pub(crate) fn deregister(txn: &mut Txn<'_>, id: ExecutorId, incarnation: Incarna
 
     let lease = LeaseId(executor.lease);
     mark::hit(CoverageMark::Deregistered);
-    gone(txn, id, false);
+    handle(txn, id, Event::Left);
     txn.release_lease(lease);
     Ok(Body::DeregisterExecutor(pb::DeregisterExecutorReply {}))
 }
 
-/// Deletes an executor, and frees its tasks to run elsewhere. `lost`: its lease expired. The caller deletes the lease.
-pub(crate) fn gone(txn: &mut Txn<'_>, id: ExecutorId, lost: bool) {
+/// Fails over an executor whose lease is being deleted: after an expiry that it does not
+/// [outlive](absence::outlives_lease), or in a restore. No task survives in either case.
+pub(crate) fn lease_expired(txn: &mut Txn<'_>, id: ExecutorId) {
+    handle(txn, id, Event::LeaseExpired(Expiry::default()));
+}
+
+/// Passes an event to an executor's state machine, and carries out the effect.
+fn handle(txn: &mut Txn<'_>, id: ExecutorId, event: Event) {
+    let (next, effect) = transition(liveness(txn.tables(), id), event);
+    carry_out(txn, id, next, effect);
+}
+
+fn liveness(tables: &Tables, id: ExecutorId) -> Liveness {
+    Liveness::of(tables.fleet.get(id), tables.fleet.absences.contains_key(&id))
+}
+
+fn carry_out(txn: &mut Txn<'_>, id: ExecutorId, next: Liveness, effect: Effect) {
+    match effect {
+        Effect::Ignore => {}
+        Effect::FailOver(ending) => fail_over(txn, id, ending),
+        Effect::RecordAbsence(Expiry { surviving, lost, since, .. }) => {
+            lost.iter().for_each(|key| attempts::executor_gone(txn, key, Ending::ExecutorLost));
+            reservations::release_on(txn, id);
+            aside::close(txn, id, "it is cut off");
+            txn.put(&id, message!(v2::ExecutorAbsence { executor: id.0, since_ms: since.0 }));
+            surviving.into_iter().for_each(|key| txn.mark_dirty(key.job));
+        }
+        Effect::EndAbsence => {
+            txn.delete::<v2::ExecutorAbsence>(&id);
+            aside::open(txn, id);
+            for key in Vec::from_iter(txn.tables().jobs.slots.held(id).cloned()) {
+                txn.mark_dirty(key.job);
+            }
+        }
+        Effect::RejectHeartbeats => {
+            if let Some(executor) = txn.tables().fleet.get(id).cloned() {
+                txn.put(&id, pb::Executor { removing: true, ..executor });
+            }
+        }
+    }
+
+    // In a downgrade to feature level 1, any write of the record can also turn a drain into a removal.
+    debug_assert!(
+        txn.level() < OPERATED_LEVEL || liveness(txn.tables(), id) == next,
+        "the effect must leave executor {id} in the state {next:?}"
+    );
+}
+
+/// Deletes an executor, and frees its tasks to run elsewhere. The caller deletes the lease.
+fn fail_over(txn: &mut Txn<'_>, id: ExecutorId, ending: Ending) {
+    let lost = ending == Ending::ExecutorLost;
     let held: Vec<_> = txn.tables().jobs.slots.held(id).cloned().collect();
     mark::hit_if(lost && !held.is_empty(), CoverageMark::ExecutorLostHolding);
     mark::hit_if(!lost && !held.is_empty(), CoverageMark::ExecutorLeftHolding);
     for key in &held {
-        attempts::executor_gone(txn, key, lost);
+        attempts::executor_gone(txn, key, ending);
     }
 
     reservations::release_on(txn, id);

@@ -1,4 +1,4 @@
-//! The state machine of a job: created, running, and its ends.
+//! Creates and deletes jobs, raises the events of `states/job.rs`, and carries out their effects.
 
 use super::{
     progress::{find, note_missed_run},
@@ -13,7 +13,11 @@ use crate::{
         feature::Outcome,
         jobs::{
             facts::{FailCause, Job, JobVersion, Specification, Task},
-            states::{is_ended, is_held, is_terminal, missing},
+            states::{
+                is_ended, is_held, is_terminal,
+                job::{self as machine, CancelStep, Effect, Event, NextState, Work},
+                missing,
+            },
             tables::{Tables, Txn},
         },
     },
@@ -23,11 +27,29 @@ use crate::{
 use pb::{JobState, client_reply::Body};
 use quorate_proto::v1 as pb;
 
-/// How a job ends.
-enum End {
-    Finished,
-    Canceled,
-    Failed(FailCause),
+/// Passes an event to a job's state machine, carries out the effect, and returns it. `cause` explains an
+/// [`Event::FatalError`].
+fn handle(txn: &mut Txn<'_>, id: &JobId, event: Event, cause: Option<FailCause>) -> Effect {
+    debug_assert_eq!(cause.is_some(), event == Event::FatalError, "exactly the fatal errors have a cause");
+    let Some(job) = txn.tables().jobs.job(id) else { return Effect::Ignore };
+    let (next, effect) = machine::decide(job, event);
+
+    match effect {
+        Effect::Ignore => {}
+        Effect::NotifyParent => start(txn, id, next),
+        Effect::Cancel { timeout_ms, step } => cancel_with_children(txn, id, next, timeout_ms, step),
+        Effect::End => end(txn, id, next, None),
+        Effect::EndWithStepFailure => end(txn, id, next, Some(FailCause::Other(job.message.clone()))),
+        Effect::Abort { children } => {
+            for child in txn.tables().relations.open_children(id).cloned().collect::<Vec<_>>() {
+                let inherited = cause.is_some().then(|| FailCause::Other(format!("job {id} failed")));
+                handle(txn, &child, children, inherited);
+            }
+            cancel_tasks(txn, id, |_| true);
+            end(txn, id, next, cause);
+        }
+    }
+    effect
 }
 
 /// Creates a submitted job and its tasks. Returns the job's id.
@@ -80,11 +102,10 @@ pub(crate) fn create(
     let count = specification.own_tasks();
     let mut job = Job::from(pb::Job {
         id: id.as_str().to_owned(),
-        state: JobState::Created as i32,
         created_wall_ms: txn.wall_ms,
         created_index: txn.index.0,
         progress: progress.map(Box::new),
-        ..Default::default()
+        ..machine::initial()
     });
     job.replace_specification(specification);
     txn.put(id, job);
@@ -108,36 +129,38 @@ pub(crate) fn cancel(txn: &mut Txn<'_>, id: &JobId, timeout_ms: u64) -> bool {
 
 /// Cancels a job with its children. Returns whether its cancel begins now; a repeated cancel can only shorten the deadline.
 pub(crate) fn begin_cancel(txn: &mut Txn<'_>, id: &JobId, timeout_ms: u64) -> bool {
-    let Ok(mut job) = get(txn, id) else { return false };
+    mark::hit_when(|| txn.tables().jobs.job(id).is_none(), CoverageMark::JobUnknown);
+    let effect = handle(txn, id, Event::CancelRequested { timeout_ms }, None);
+    matches!(effect, Effect::Cancel { step: CancelStep::Begin, .. })
+}
+
+fn cancel_with_children(txn: &mut Txn<'_>, id: &JobId, next: NextState, timeout_ms: u64, step: CancelStep) {
+    let Ok(mut job) = get(txn, id) else { return };
+    next.write_to(&mut job);
 
     for child in txn.tables().relations.open_children(id).cloned().collect::<Vec<_>>() {
         begin_cancel(txn, &child, timeout_ms);
     }
 
-    if is_terminal(job.state()) {
-        mark::hit_if(job.state() == JobState::Finished, CoverageMark::CancelMeetsFinished);
-        mark::hit_if(job.state() == JobState::Failed, CoverageMark::CancelMeetsFailed);
-        return false;
-    }
-
     let deadline = txn.time.plus_ms(timeout_ms).0.max(1);
-    if job.state() == JobState::Canceling {
-        mark::hit_if(deadline >= job.cancel_deadline_ms, CoverageMark::CancelLater);
-        if deadline < job.cancel_deadline_ms {
+    match step {
+        CancelStep::Begin => {
+            job.cancel_deadline_ms = deadline;
+            txn.put(id, job);
+            cancel_tasks(txn, id, |task| task.executor == 0);
+            settle(txn, id);
+        }
+        CancelStep::ShortenDeadline if deadline < job.cancel_deadline_ms => {
             mark::hit(CoverageMark::CancelSooner);
             job.cancel_deadline_ms = deadline;
             txn.put(id, job);
         }
-        return false;
+        CancelStep::ShortenDeadline => mark::hit(CoverageMark::CancelLater),
+        CancelStep::AlreadyEnded => {
+            mark::hit_if(job.state() == JobState::Finished, CoverageMark::CancelMeetsFinished);
+            mark::hit_if(job.state() == JobState::Failed, CoverageMark::CancelMeetsFailed);
+        }
     }
-
-    job.set_state(JobState::Canceling);
-    job.cancel_deadline_ms = deadline;
-    txn.put(id, job);
-
-    cancel_tasks(txn, id, |task| task.executor == 0);
-    settle(txn, id);
-    true
 }
 
 /// Ends each of these jobs whose cancel has passed its deadline, with everything that still runs of it.
@@ -145,10 +168,10 @@ pub(crate) fn force(txn: &mut Txn<'_>, ids: &[JobId]) {
     for id in ids.iter().take(piece(EXPIRIES)) {
         let Ok(job) = get(txn, id) else { continue };
         let due = ClusterTime(job.cancel_deadline_ms) <= txn.time;
-        mark::hit_if(job.state() != JobState::Canceling || !due, CoverageMark::ForceLate);
-        if job.state() == JobState::Canceling && due {
+        if due && handle(txn, id, Event::CancelOverdue, None) != Effect::Ignore {
             mark::hit_if(txn.tables().jobs.counts(id).finished > 0, CoverageMark::CancelWhole);
-            abort(txn, id, End::Canceled);
+        } else {
+            mark::hit(CoverageMark::ForceLate);
         }
     }
 }
@@ -222,14 +245,17 @@ fn needed_by(tables: &Tables, child: &pb::Job) -> Option<JobId> {
 
 /// Marks a job and its ancestors as running, because one of its tasks has come online.
 pub(crate) fn running(txn: &mut Txn<'_>, id: &JobId) {
-    if let Some(mut job) = txn.tables().jobs.job(id).filter(|job| job.state() == JobState::Created).cloned() {
-        let parent = JobId::parse(&job.progress().parent);
-        job.set_state(JobState::Running);
-        txn.put(id, job);
+    handle(txn, id, Event::TaskStarted, None);
+}
 
-        if let Some(parent) = parent {
-            running(txn, &parent);
-        }
+fn start(txn: &mut Txn<'_>, id: &JobId, next: NextState) {
+    let Ok(mut job) = get(txn, id) else { return };
+    let parent = JobId::parse(&job.progress().parent);
+    next.write_to(&mut job);
+    txn.put(id, job);
+
+    if let Some(parent) = parent {
+        running(txn, &parent);
     }
 }
 
@@ -239,21 +265,7 @@ pub(crate) fn fail(txn: &mut Txn<'_>, id: &JobId, cause: FailCause) {
         || txn.tables().jobs.tasks(id, 0).any(|(_, task)| is_held(task.state())),
         CoverageMark::JobFailsWhole,
     );
-    abort(txn, id, End::Failed(cause));
-}
-
-/// Ends a job and its children without waiting for what runs of them.
-fn abort(txn: &mut Txn<'_>, id: &JobId, how: End) {
-    for child in txn.tables().relations.open_children(id).cloned().collect::<Vec<_>>() {
-        let follows = match how {
-            End::Failed(_) => End::Failed(FailCause::Other(format!("job {id} failed"))),
-            End::Finished | End::Canceled => End::Canceled,
-        };
-        abort(txn, &child, follows);
-    }
-
-    cancel_tasks(txn, id, |_| true);
-    end(txn, id, how);
+    handle(txn, id, Event::FatalError, Some(cause));
 }
 
 /// Ends a job if none of its tasks and children is left to run.
@@ -266,43 +278,17 @@ pub(crate) fn settle(txn: &mut Txn<'_>, id: &JobId) {
         return;
     }
 
-    match job.state() {
-        JobState::Canceling => {
-            mark::hit_if(counts.finished > 0, CoverageMark::CancelWhole);
-            end(txn, id, End::Canceled);
-        }
-        // A schedule waits for its next run.
-        JobState::Created | JobState::Running if job.options().schedule.is_some() => {}
-        // A system job waits for an executor that matches.
-        JobState::Created | JobState::Running if job.specification().is_system() => {}
-        // A service without tasks waits to be scaled.
-        JobState::Created | JobState::Running if job.specification().is_scaled_to_zero() => {}
-        // A step has failed or was canceled: `notify_relatives` has left the message.
-        JobState::Created | JobState::Running if !job.message.is_empty() => {
-            end(txn, id, End::Failed(FailCause::Other(job.message.clone())));
-        }
-        JobState::Created | JobState::Running if counts.failed + counts.canceled == 0 => {
-            end(txn, id, End::Finished);
-        }
-        JobState::Unspecified
-        | JobState::Created
-        | JobState::Running
-        | JobState::Finished
-        | JobState::Failed
-        | JobState::Canceled => {}
-    }
+    mark::hit_if(job.state() == JobState::Canceling && counts.finished > 0, CoverageMark::CancelWhole);
+    handle(txn, id, Event::Idle(Work::of(job, &counts)), None);
 }
 
 /// Puts a job into a terminal state, and tells its relatives.
-fn end(txn: &mut Txn<'_>, id: &JobId, how: End) {
+fn end(txn: &mut Txn<'_>, id: &JobId, next: NextState, cause: Option<FailCause>) {
     let Ok(mut job) = get(txn, id) else { return };
-    let (state, cause) = match how {
-        End::Finished => (JobState::Finished, None),
-        End::Canceled => (JobState::Canceled, None),
-        End::Failed(cause) => (JobState::Failed, Some(cause)),
-    };
+    next.write_to(&mut job);
+    let state = job.state();
+    debug_assert!(is_terminal(state), "job {id} cannot end as {state:?}");
 
-    job.set_state(state);
     job.ended_wall_ms = txn.wall_ms;
     job.ended_ms = txn.time.0.max(1);
     job.cancel_deadline_ms = 0;

@@ -6,13 +6,16 @@ use crate::{
     mark::{self, CoverageMark},
     state::jobs::{
         facts::{Start, StopCause, Task},
-        states::{is_ended, is_held, shortened},
+        states::{
+            is_held, shortened,
+            task::{self as machine, Effect, Event},
+        },
         tables::{Txn, history},
     },
     trace::TraceEvent,
     types::{AttemptId, ClusterTime, Epoch, ExecutorId, TaskKey},
 };
-use pb::{AttemptEnd, TaskState};
+use pb::AttemptEnd;
 use quorate_proto::v1 as pb;
 
 /// How an attempt ended.
@@ -29,12 +32,8 @@ pub(crate) struct End {
 /// Creates a pending task. It may run as soon as no attempt of an earlier job with the same id does.
 pub(crate) fn create(txn: &mut Txn<'_>, key: &TaskKey) {
     let is_free = txn.tables().jobs.reservations.first_ending(&key.job).is_none();
-    let mut task = Task::from(pb::Task {
-        job: key.job.as_str().to_owned(),
-        number: key.number,
-        state: TaskState::Pending as i32,
-        ..Default::default()
-    });
+    let mut task =
+        Task::from(pb::Task { job: key.job.as_str().to_owned(), number: key.number, ..machine::initial() });
 
     // The current time, so that tasks are placed in the order in which they came, also among tasks that backed off.
     task.set_start(if is_free { Start::NotBefore(txn.time) } else { Start::WhenIdIsFree });
@@ -44,7 +43,10 @@ pub(crate) fn create(txn: &mut Txn<'_>, key: &TaskKey) {
 /// Gives a pending task to an executor, as a new attempt. `because` goes into the attempt's history.
 pub(crate) fn assign(txn: &mut Txn<'_>, key: &TaskKey, executor: ExecutorId, because: String) {
     let Some(mut task) = find(txn, key) else { return };
-    debug_assert_eq!(task.state(), TaskState::Pending, "only a task that waits is assigned: {key}");
+    if machine::apply(&mut task, Event::Placed) != Effect::BeginAttempt {
+        return;
+    }
+
     if txn.tables().jobs.reservations.claims.contains(key) {
         mark::hit(CoverageMark::ClaimNeedless);
         reservations::release(txn, key);
@@ -59,7 +61,6 @@ pub(crate) fn assign(txn: &mut Txn<'_>, key: &TaskKey, executor: ExecutorId, bec
     mark::hit_if(task.failures > 0, CoverageMark::BackoffWaited);
     mark::hit_if(task.moves > 0 && task.last_executor != executor.0, CoverageMark::MovedPlaced);
 
-    task.set_state(TaskState::Assigned);
     // The epoch is the entry's index, so it grows even across jobs with the same id, and never names an earlier job's attempt.
     task.epoch = txn.index.0;
     task.executor = executor.0;
@@ -74,9 +75,13 @@ pub(crate) fn assign(txn: &mut Txn<'_>, key: &TaskKey, executor: ExecutorId, bec
 
 /// Ends a task that its job no longer needs. An executor that holds it learns so from its desired set.
 pub(crate) fn cancel(txn: &mut Txn<'_>, key: &TaskKey) {
-    let Some(mut task) = find(txn, key).filter(|task| !is_ended(task.state())) else { return };
+    let Some(mut task) = find(txn, key) else { return };
+    let effect = machine::apply(&mut task, Event::Abandoned);
+    if effect == Effect::Ignore {
+        return;
+    }
 
-    if is_held(task.state()) {
+    if effect == Effect::AbandonAttempt {
         mark::hit(CoverageMark::CanceledHeld);
         let job = txn.tables().jobs.job(&key.job);
         let is_overdue = job.is_some_and(|job| (1..=txn.time.0).contains(&job.cancel_deadline_ms));
@@ -86,7 +91,6 @@ pub(crate) fn cancel(txn: &mut Txn<'_>, key: &TaskKey) {
         release(&mut task, End { end: AttemptEnd::Stopped, code: 0, message: "its job ended".to_owned() });
     }
 
-    task.set_state(TaskState::Canceled);
     task.not_before_ms = 0;
     txn.put(key, task);
 }
@@ -107,9 +111,12 @@ pub(crate) fn attempt(key: &TaskKey, task: &pb::Task) -> AttemptId {
     AttemptId { task: key.clone(), epoch: Epoch(task.epoch) }
 }
 
-/// Takes a task from its executor, and records how the attempt ended. The caller sets the task's new state.
+/// Takes a task from its executor, and records how the attempt ended.
 pub(crate) fn release(task: &mut Task, end: End) {
-    debug_assert!(is_held(task.state()), "only a task that an executor holds is released");
+    debug_assert!(
+        !is_held(task.state()),
+        "a task is released only after the transition that ends its attempt"
+    );
 
     task.last_executor = task.executor;
     task.executor = 0;
@@ -122,9 +129,8 @@ pub(crate) fn release(task: &mut Task, end: End) {
     task.last_message = shortened(end.message, MESSAGE_BYTES);
 }
 
-/// Makes a task pending again, and counts a move instead of a failure.
+/// Counts a move instead of a failure, and sets when the task may be placed again.
 pub(crate) fn moved(task: &mut pb::Task, not_before: ClusterTime) {
-    task.set_state(TaskState::Pending);
     task.not_before_ms = not_before.0;
     task.moves = task.moves.saturating_add(1);
 }

@@ -1,4 +1,14 @@
-//! What the states of jobs, tasks and executors mean: questions that one record answers by itself.
+//! The state machines of jobs, tasks and executors, and the questions that one record answers by itself.
+//!
+//! Each machine is a pure function, `transition`, from a state and an event to the next state and an effect.
+//! `lifecycle` and `fleet` raise the events and carry out the effects. `docs/internals/state-machines.md` has
+//! the diagrams, and explains how to add an event.
+
+pub(crate) mod executor;
+pub(crate) mod job;
+pub(crate) mod task;
+#[cfg(test)]
+mod tests;
 
 use super::facts::Task;
 use crate::{
@@ -28,6 +38,10 @@ pub(crate) const fn is_ended(state: TaskState) -> bool {
 /// Whether a job has neither ended nor is being canceled.
 pub(crate) fn is_active(job: &pb::Job) -> bool {
     matches!(job.state(), JobState::Created | JobState::Running)
+}
+
+pub(crate) fn is_batch(job: &pb::Job) -> bool {
+    job.specification().r#type() == pb::JobType::Batch
 }
 
 pub(crate) fn is_applied_service(job: &pb::Job) -> bool {

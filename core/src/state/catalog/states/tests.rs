@@ -1,0 +1,64 @@
+//! The transition tables of segments and replicas.
+
+use super::{replica, segment};
+use crate::{
+    state::tests::transitions::Machine,
+    types::{Index, ParticipantId},
+};
+use quorate_proto::{v1 as pb, v2};
+
+#[test]
+fn a_segment_follows_its_table_and_diagram() {
+    use pb::SegmentState::{Dropped, Flushed, Flushing, Growing, Sealed};
+    use segment::{Effect::*, Event::*};
+
+    let states = &[Growing, Sealed, Flushing, Flushed, Dropped];
+    let machine = Machine {
+        source: include_str!("segment.rs"),
+        initial: segment::initial().state(),
+        states,
+        transition: segment::transition,
+        is_possible: segment::is_possible,
+        ignore: Ignore,
+        delete: Some(Delete),
+    };
+    machine.check(&[
+        ("full or old or idle", SealDue, &[Growing], Sealed, Update),
+        ("requested", SealRequested, &[Growing], Sealed, Update),
+        ("memory exceeded", MemoryExceeded, &[Growing], Sealed, Update),
+        ("restored", Restored, &[Growing], Sealed, Update),
+        ("reservations expired", ReservationsExpired, &[Sealed], Flushing, Close),
+        ("writer caught up", WriterCaughtUp, &[Flushing], Flushing, RequestFlush),
+        ("stored", Stored { rows: 1 }, &[Flushing], Flushed, Publish),
+        ("empty", Stored { rows: 0 }, &[Flushing], Flushing, Delete),
+        ("dropped", ParentDropped, states, Dropped, Update),
+    ]);
+}
+
+#[test]
+fn a_replica_follows_its_table_and_diagram() {
+    use replica::{Effect::*, Event::*};
+    use v2::CopyState::{Leaving, Loaded, Loading, Releasing};
+
+    let machine = Machine {
+        source: include_str!("replica.rs"),
+        initial: replica::initial(ParticipantId(1), Index(1)).state(),
+        states: &[Loading, Loaded, Leaving, Releasing],
+        transition: replica::transition,
+        is_possible: replica::is_possible,
+        ignore: Ignore,
+        delete: Some(Delete),
+    };
+    machine.check(&[
+        ("load reported", LoadReported, &[Loading], Loaded, Update),
+        ("evicted", Evicted, &[Loading], Releasing, Update),
+        ("evicted", Evicted, &[Loaded], Leaving, Update),
+        ("reinstated", Reinstated, &[Leaving], Loaded, Update),
+        ("surplus", Surplus, &[Loading, Loaded, Leaving], Releasing, Update),
+        ("release reported", ReleaseReported, &[Releasing], Releasing, Delete),
+        ("node gone", NodeGone, &[Loading], Loading, Delete),
+        ("node gone", NodeGone, &[Loaded], Loaded, Delete),
+        ("node gone", NodeGone, &[Leaving], Leaving, Delete),
+        ("node gone", NodeGone, &[Releasing], Releasing, Delete),
+    ]);
+}

@@ -1,66 +1,44 @@
-//! The simulator. The core level runs masters, agents, disks, clocks and clients in an event loop with faults. The stack
-//! level (with `--cfg madsim`) runs the same plans and oracles on the real driver, storage and services.
+//! The deterministic simulator.
 //!
-//! A seed generates a [`plan`], a [`world`] runs it, and after every step [`oracle`]s check what has happened. The same
-//! plan gives the same run, event by event, and the same hash on every machine.
+//! A seed generates a [`plan`], a world runs the plan, and [`oracle`]s check invariants after every step. The
+//! same plan gives the same run, event by event, and the same hash on every machine.
+//!
+//! There are two worlds. The *core level* runs masters, agents, disks, clocks and clients in an event loop
+//! with faults. The *stack level* runs the same plans and oracles on the real driver, storage and services.
+//!
+//! Each folder imports only from the folders listed before it:
+//!
+//! | Folder | Contents |
+//! |---|---|
+//! | `common` | Time, random numbers, events and the other building blocks. |
+//! | `metrics` | Counters for coverage, latency and cost. |
+//! | [`plan`] | The description of a run, and the generator that derives it from a seed. |
+//! | `machines` | Simulated masters, executors, disks, clocks and the network. |
+//! | [`oracle`] | The invariant checks. |
+//! | `workloads` | Simulated clients and the applications that they run. |
+//! | [`record`] | The outcome of a run, and the recording of its events. |
+//! | [`bugs`] | The switches and statistics for planted bugs. |
+//! | [`world`] | The core level. |
+//! | `stack` | The stack level, built only with `--cfg madsim`. |
+//! | `runner` | Runs plans at either level, searches many seeds, and shrinks failures. |
+//! | `reports` | Reproductions, timelines and the history of results. |
+//! | [`cli`] | The commands of `cargo sim`. |
+//! | `released` | Re-exports that provide public paths such as `quorate_sim::run`. |
 
-mod agreed;
-pub mod arguments;
-mod bug_search;
 pub mod bugs;
-mod ceilings;
 pub mod cli;
-pub mod client;
-pub mod clock;
-pub mod cost;
-mod declared;
-pub mod disk;
-pub mod draw;
-mod election;
-mod endpoint;
-mod errands;
-mod etcd_client;
-mod event;
-pub mod executor;
-mod held;
-mod hosted;
-pub mod invalid_requests;
-pub mod latency;
-pub mod marks;
-pub mod master;
-mod meter;
-mod migration;
-pub mod network;
-mod notes;
-mod options;
+mod common;
+mod machines;
+mod metrics;
 pub mod oracle;
-mod outcome;
-mod outline;
-mod panics;
 pub mod plan;
-pub mod queue;
-mod rare_requests;
-pub mod reached_marks;
 pub mod record;
-mod recorded_run;
-pub mod repro;
-pub mod requests;
-pub mod results;
-pub mod rows;
-pub mod run;
-pub mod seeds;
-pub mod shrink;
-mod site;
-mod situation;
+mod released;
+mod reports;
+mod runner;
 #[cfg(madsim)]
 pub mod stack;
-mod store;
-pub mod summary;
-pub mod tapes;
-mod time;
-pub mod timeline;
-mod users;
-pub mod value_files;
-pub mod wgl;
-mod wire;
+mod workloads;
 pub mod world;
+
+pub use released::*;

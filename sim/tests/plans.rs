@@ -31,7 +31,7 @@ struct Known {
     /// What was wrong, for a real bug that is not planted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     about: Option<String>,
-    /// For a real bug that was fixed, the mark or the situation (`sim/src/situation.rs`) in which it showed.
+    /// For a real bug that was fixed, the mark or the situation (`sim/src/metrics/situation.rs`) in which it showed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     reaches: Option<String>,
     /// Whether a real bug is not fixed yet.

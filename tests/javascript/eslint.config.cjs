@@ -9,7 +9,7 @@ module.exports = [
       "fuzz/target/",
       "repro/",
       // Files that are older than this check. New ones do not join the list.
-      "sim/src/timeline/{data,draw,layout,main,marks,panel}.js",
+      "sim/src/reports/timeline/{data,draw,layout,main,marks,panel}.js",
       "net/src/master/dashboard/{api,cluster,dom,executors,jobs,keys,main,segments,table}.js",
     ],
   },

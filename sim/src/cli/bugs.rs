@@ -2,8 +2,6 @@
 
 use super::{ExitStatus, LimitArgs, level::LevelArg, threads};
 use crate::{
-    arguments::{Shard, length_of_time, shard},
-    bug_search::{EARLY_SEEDS, Search, run_with},
     bugs::{
         STACK_LAYER, Stop, Trial, gate,
         journal::Journal,
@@ -11,8 +9,14 @@ use crate::{
         table::{self, Row},
         trial::measure_full,
     },
-    panics::keep_panics,
-    run::Level,
+    common::{
+        arguments::{Shard, length_of_time, shard},
+        panics::keep_panics,
+    },
+    runner::{
+        bug_search::{EARLY_SEEDS, Search, run_with},
+        run::Level,
+    },
 };
 use anyhow::{Context, bail};
 use clap::{Args, ValueEnum};

@@ -2,11 +2,13 @@
 
 use super::{ExitStatus, LimitArgs, golden::GoldenArgs, print_failure, report, run, threads};
 use crate::{
-    arguments::seeds,
-    ceilings,
-    latency::{Measure, Samples},
-    run::{Job, Level},
-    summary::Summary,
+    common::arguments::seeds,
+    metrics::latency::{Measure, Samples},
+    runner::{
+        latency_limits,
+        run::{Job, Level},
+        summary::Summary,
+    },
 };
 use clap::Args;
 use std::{fmt::Write, ops::Range};
@@ -47,7 +49,7 @@ pub(super) fn latency(args: &LatencyArgs) -> anyhow::Result<ExitStatus> {
 fn check_ceilings(seeds: Range<u64>) -> ExitStatus {
     let mut samples = Samples::default();
     for seed in seeds.clone() {
-        let outcome = Level::Core.run_full(&ceilings::plan(seed).into(), true, None);
+        let outcome = Level::Core.run_full(&latency_limits::plan(seed).into(), true, None);
         if let Some(violation) = &outcome.violation {
             print_failure(seed, &outcome);
             return ExitStatus::of(violation.rule.released());
@@ -60,7 +62,7 @@ fn check_ceilings(seeds: Range<u64>) -> ExitStatus {
         "simulated milliseconds", "samples", "kept by", "took", "ceiling"
     );
     let mut ended = ExitStatus::Clean;
-    for ceiling in ceilings::of(&ceilings::plan(seeds.start)) {
+    for ceiling in latency_limits::of(&latency_limits::plan(seeds.start)) {
         let name = ceiling.measure.text();
         let Some(took_ms) = ceiling.measured_ms(&samples) else {
             eprintln!("FAILED  never measured: {name}");

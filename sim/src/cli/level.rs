@@ -2,7 +2,7 @@
 //! the stack level.
 
 use super::ExitStatus;
-use crate::run::Level;
+use crate::runner::run::Level;
 use anyhow::Context;
 use clap::{Args, ValueEnum};
 

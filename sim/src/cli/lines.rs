@@ -2,12 +2,14 @@
 
 use crate::{
     oracle::FullViolation,
-    outcome::FullOutcome,
     plan::Plan,
-    repro::{PLAN, Repro},
-    run::Level,
-    shrink::{FullShrunk, Row, Shrunk},
-    summary::faults,
+    record::outcome::FullOutcome,
+    reports::repro::{PLAN, Repro},
+    runner::{
+        run::Level,
+        shrink::{FullShrunk, Row, Shrunk},
+        summary::faults,
+    },
 };
 use serde_json::{Value, json};
 use std::ops::Range;

@@ -2,10 +2,10 @@
 
 use super::{ExitStatus, LimitArgs, level::LevelArg, report, run::with_progress, swarm, threads};
 use crate::{
-    arguments::seeds,
     bugs::statistics::{Z95, wilson},
-    reached_marks::{Marks, Reached},
-    run::{Job, Level},
+    common::arguments::seeds,
+    metrics::reached_marks::{Marks, Reached},
+    runner::run::{Job, Level},
 };
 use clap::{Args, ValueEnum};
 use std::ops::Range;

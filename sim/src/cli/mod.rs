@@ -22,13 +22,12 @@ mod swarm;
 mod tape;
 
 use crate::{
-    arguments::seconds,
     bugs::planted::{self, Bug},
+    common::arguments::seconds,
     oracle::Rule,
-    outcome::FullOutcome,
     plan::{FullPlan, Limits},
-    run::Level,
-    summary::Summary,
+    record::outcome::FullOutcome,
+    runner::{run::Level, summary::Summary},
 };
 use clap::{Args, Parser, Subcommand};
 use std::process::ExitCode;

@@ -1,7 +1,7 @@
 //! `cargo sim options`: lists the options and settings that are in no plan.
 
 use super::{ExitStatus, LimitArgs};
-use crate::{arguments::seeds, options::Options, run::Level};
+use crate::{common::arguments::seeds, metrics::option_coverage::Options, runner::run::Level};
 use clap::Args;
 use std::ops::Range;
 

@@ -3,13 +3,15 @@
 use super::{BugArgs, ExitStatus, LimitArgs, level::LevelArg, lines, print_failure, report::Format};
 use crate::{
     bugs::planted::current_key,
-    outcome::{FullOutcome, Outcome, Sink},
-    panics::keep_panics,
+    common::panics::keep_panics,
+    machines::tapes::Tapes,
     plan::FullPlan,
-    recorded_run::run_recorded_full,
-    run::{Level, run_full},
-    tapes::Tapes,
-    timeline,
+    record::outcome::{FullOutcome, Outcome, Sink},
+    reports::timeline,
+    runner::{
+        recorded_run::run_recorded_full,
+        run::{Level, run_full},
+    },
 };
 use anyhow::Context;
 use clap::Args;

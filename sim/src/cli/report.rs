@@ -4,10 +4,12 @@ use super::{LimitArgs, lines::failing};
 use crate::{
     bugs::planted::current_key,
     oracle::FullRule,
-    run::Level,
-    summary::{
-        CHECK_DETERMINISM, CHECK_TAPES, DIVERGED, EXCUSED, FullSummary, Group, SEEDS_FOR_A_RULE, Summary,
-        TAPES_DIFFER,
+    runner::{
+        run::Level,
+        summary::{
+            CHECK_DETERMINISM, CHECK_TAPES, DIVERGED, EXCUSED, FullSummary, Group, SEEDS_FOR_A_RULE, Summary,
+            TAPES_DIFFER,
+        },
     },
 };
 use anyhow::Context;

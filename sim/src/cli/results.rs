@@ -1,7 +1,7 @@
 //! `cargo sim results`: merges, filters and prints the kept results of searches.
 
 use super::ExitStatus;
-use crate::results::{
+use crate::reports::results::{
     Bounds, CommitRow, FAILURES_MAX, GroupRow, Merged, Query, SEARCHES_MAX, Timestamp, View, merge, page,
     read, write,
 };

@@ -8,14 +8,20 @@ use super::{
     threads,
 };
 use crate::{
-    arguments::{Shard, length_of_time, seeds, shard},
+    common::{
+        arguments::{Shard, length_of_time, seeds, shard},
+        panics::keep_panics,
+    },
     oracle::FullRule,
-    panics::keep_panics,
-    repro,
-    results::{Commit, FinishedSearch, ResultFile, Timestamp, parse_commit, records_by_rule},
-    run::{Job, Level, search},
-    shrink::Options,
-    summary::{FullSummary, Summary},
+    reports::{
+        repro,
+        results::{Commit, FinishedSearch, ResultFile, Timestamp, parse_commit, records_by_rule},
+    },
+    runner::{
+        run::{Job, Level, search},
+        shrink::Options,
+        summary::{FullSummary, Summary},
+    },
 };
 use clap::Args;
 use std::{

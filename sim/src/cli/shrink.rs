@@ -4,12 +4,16 @@ use super::{
     BugArgs, ExitStatus, LimitArgs, level::LevelArg, lines, replay::PlanSource, report::Format, threads,
 };
 use crate::{
-    arguments::{length_of_time, seeds},
     bugs::planted::Bug,
-    panics::keep_panics,
-    repro,
-    run::Level,
-    shrink::{FullShrunk, Options, Progress, Row, Shrunk, full_table},
+    common::{
+        arguments::{length_of_time, seeds},
+        panics::keep_panics,
+    },
+    reports::repro,
+    runner::{
+        run::Level,
+        shrink::{FullShrunk, Options, Progress, Row, Shrunk, full_table},
+    },
 };
 use clap::Args;
 use std::{

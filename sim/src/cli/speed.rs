@@ -1,7 +1,7 @@
 //! `cargo sim speed`: measures the core level on one thread, with and without oracles.
 
 use super::ExitStatus;
-use crate::{cost::steady_plan, run::run_plan};
+use crate::runner::{cost::steady_plan, run::run_plan};
 use clap::Args;
 use std::time::Instant;
 

@@ -3,9 +3,11 @@
 
 use crate::{
     bugs::statistics::{Share, Z95, Z999, difference, wilson},
+    metrics::{
+        reached_marks::{Marks, Reached},
+        seed_set::Seeds,
+    },
     plan::{FaultKind, FullPlan, Limits},
-    reached_marks::{Marks, Reached},
-    seeds::Seeds,
 };
 use std::collections::BTreeMap;
 
@@ -79,7 +81,7 @@ fn of_kinds(marks: &Marks, kinds: &BTreeMap<&'static str, Seeds>) -> Vec<Influen
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::reached_marks::Hits;
+    use crate::metrics::reached_marks::Hits;
 
     #[test]
     fn a_kind_that_leads_to_a_mark_is_told_from_one_that_keeps_from_it_and_from_chance() {

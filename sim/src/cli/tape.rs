@@ -2,8 +2,8 @@
 
 use super::{BugArgs, ExitStatus, report::Format};
 use crate::{
-    panics::keep_panics,
-    tapes::{CheckError, Checked, check_full},
+    common::panics::keep_panics,
+    machines::tapes::{CheckError, Checked, check_full},
     world::describe,
 };
 use anyhow::Context;

@@ -6,7 +6,7 @@ use super::{
     reference::Reference,
     rights::{Needs, one},
 };
-use crate::situation::Situation;
+use crate::metrics::situation::Situation;
 use pb::{client_reply::Body, client_request::Body as Ask};
 use quorate_core::{
     command::{Command, Proposal},

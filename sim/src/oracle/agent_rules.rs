@@ -1,7 +1,7 @@
 //! Checks how an agent follows calls and desired sets, in whatever order they arrive.
 
 use super::{Ledger, Rule};
-use crate::{declared::SYSTEM_JOBS, situation::Situation};
+use crate::{common::fixtures::SYSTEM_JOBS, metrics::situation::Situation};
 use pb::{AttemptPhase, executor_call::Body as Call, executor_call_reply::Body as Answer};
 use quorate_core::{
     agent::{Agent, AgentInput},

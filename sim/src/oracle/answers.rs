@@ -8,7 +8,10 @@ use super::{
     pages,
     reading::{is_denial, refusal},
 };
-use crate::{agreed::UNREACHED, event::Busy, situation::Situation};
+use crate::{
+    common::{event::Busy, fixtures::UNREACHED},
+    metrics::situation::Situation,
+};
 use bytes::Bytes;
 use quorate_core::{
     command::Command,

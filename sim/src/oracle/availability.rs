@@ -1,11 +1,11 @@
-//! What the user of a [website](crate::site) is promised, judged by the processes on the machines.
+//! What the user of a [website](crate::workloads::website) is promised, judged by the processes on the machines.
 //!
 //! The log is asked only whether the masters have heard of a process. One that they stop before that is not held against them.
 
 use super::{AddedRule, Ledger};
 use crate::{
+    common::fixtures::{SITE_BACKOFF_MAX_MS, SITE_SERVICE},
     plan::Site,
-    site::{BACKOFF_MAX_MS, SERVICE},
 };
 use core::time::Duration;
 use quorate_core::{
@@ -49,7 +49,7 @@ pub(crate) struct Availability {
 }
 
 fn is_of_site(attempt: &AttemptId) -> bool {
-    attempt.task.job.as_str() == SERVICE
+    attempt.task.job.as_str() == SITE_SERVICE
 }
 
 impl Availability {
@@ -86,7 +86,7 @@ impl Availability {
 
     /// Follows the committed state.
     pub(crate) fn follow(&mut self, ledger: &mut Ledger, state: &State) {
-        let Some(id) = self.site.and_then(|_| JobId::parse(SERVICE)) else { return };
+        let Some(id) = self.site.and_then(|_| JobId::parse(SITE_SERVICE)) else { return };
         self.check_unheard(ledger, state, &id);
 
         for (key, task) in state.tasks(&id).filter(|(_, task)| task.state() == pb::TaskState::Online) {
@@ -211,7 +211,7 @@ impl Availability {
         let down = self.failed.get(attempt).map(|at| now.since(lease.max(*at)));
         ledger.hold_added(
             AddedRule::RunsOn,
-            down <= Some(Duration::from_millis(BACKOFF_MAX_MS + 100)),
+            down <= Some(Duration::from_millis(SITE_BACKOFF_MAX_MS + 100)),
             || format!("{attempt} has failed {down:?} ago, and is not started again"),
         );
     }

@@ -6,7 +6,7 @@ use super::{
     pages::records,
     reading::{job_ended, refusal},
 };
-use crate::{situation::Situation, wire::Answer};
+use crate::{common::wire::Answer, metrics::situation::Situation};
 use pb::{JobState, client_reply::Body, client_request::Body as Ask};
 use quorate_core::{
     command::{AddedCommand, Command},

@@ -7,7 +7,7 @@ use super::{
     limit_refusals,
     reading::{brief, refusal},
 };
-use crate::{master::Master, outline};
+use crate::{common::outline, machines::master::Master};
 use quorate_core::{
     command::{AddedCommand, Command},
     level::OPERATED_LEVEL,

@@ -2,7 +2,7 @@
 //! time, unless something hinders it. What is due is computed from the records of its state, independently of the core's indexes.
 
 use super::{Ledger, Rule, contact::LATE_HEARTBEATS, pages, reading::job_ended};
-use crate::{master::Master, outline};
+use crate::{common::outline, machines::master::Master};
 use quorate_core::{
     Input, Node,
     command::Command,

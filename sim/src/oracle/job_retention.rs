@@ -1,7 +1,7 @@
 //! Tracks how long each ended job is kept, from the committed log, independently of the state's own tables.
 
 use super::{Ledger, reading::job_ended};
-use crate::situation::Situation;
+use crate::metrics::situation::Situation;
 use quorate_core::{
     command::{Command, Proposal},
     level::{OPERATED_LEVEL, SAFEGUARDS_LEVEL},

@@ -12,7 +12,7 @@ use super::{
     reservations::Backoffs,
     results,
 };
-use crate::situation::Situation;
+use crate::metrics::situation::Situation;
 use quorate_core::{
     command::{Command, Proposal},
     contract::LogPosition,

@@ -4,7 +4,7 @@ use super::{
     Ledger, Rule, compat,
     reading::{brief, refusal},
 };
-use crate::master::{Master, Waiting};
+use crate::machines::master::{Master, Waiting};
 use prost::Message;
 use quorate_core::{
     contract::Flow,

@@ -2,7 +2,7 @@
 //! than its limit of uncommitted bytes.
 
 use super::{Ledger, Rule};
-use crate::{master::Master, plan::MastersPlan};
+use crate::{machines::master::Master, plan::MastersPlan};
 use quorate_core::{
     Input, Node, limits,
     raft::{Raft, Role, progress::Mode},

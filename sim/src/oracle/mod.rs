@@ -20,11 +20,13 @@ pub mod duties;
 pub mod feeds;
 mod fleet;
 mod flow;
+pub(crate) mod health;
 mod job_retention;
 pub mod jobs;
 pub mod keys;
 pub mod launches;
 pub mod limit_refusals;
+pub mod linearizability;
 mod listings;
 pub mod log;
 mod members;
@@ -62,7 +64,7 @@ pub use register::Register;
 pub use retained_log::RetainedLog;
 pub use timestamps::Timestamps;
 
-use crate::{plan::Plan, situation::Situation};
+use crate::{metrics::situation::Situation, plan::Plan};
 use std::collections::BTreeMap;
 use watches::Watchers;
 

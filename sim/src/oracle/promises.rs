@@ -1,10 +1,10 @@
 //! Read leases: a leader may answer a read or a keep-alive without a round of heartbeats only while a majority of the voters has
 //! promised to elect nobody else. The promises are taken from the messages and clocks of the voters, not from what the leader believes.
 
-pub use crate::notes::Asked;
+pub use crate::machines::bookkeeping::Asked;
 
 use super::{Ledger, Rule, quorum::is_quorum};
-use crate::{master::Master, situation::Situation};
+use crate::{machines::master::Master, metrics::situation::Situation};
 use quorate_core::{
     Input,
     contract::Timing,

@@ -5,7 +5,7 @@ use super::{
     Ledger, Reference, Rule,
     quorum::{is_quorum, place_of, reached},
 };
-use crate::{master::Master, outline};
+use crate::{common::outline, machines::master::Master};
 use bytes::Bytes;
 use quorate_core::{
     Node,

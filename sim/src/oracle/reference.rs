@@ -8,7 +8,7 @@ use super::{
     keys::Keys, launches::Launches, members::Roster, reading::is_denial, rights::Rights, segments::Segments,
     stamps::Stamps, unrepeated::Unrepeated,
 };
-use crate::{master::Master, outline};
+use crate::{common::outline, machines::master::Master};
 use bytes::Bytes;
 use prost::Message as _;
 use quorate_core::{

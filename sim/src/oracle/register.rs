@@ -2,7 +2,7 @@
 //! answer.
 
 use super::{Ledger, Reference, Rule};
-use crate::wgl::{Action, Operation, Verdict, check};
+use crate::oracle::linearizability::{Action, Operation, Verdict, check};
 use bytes::Bytes;
 use quorate_proto::v1::{
     self as pb, client_reply::Body, client_request::Body as Ask, compare_and_set_request::Expected,

@@ -2,7 +2,7 @@
 //! sending too soon, and limits the rate at which it sends it.
 
 use super::{Ledger, Rule};
-use crate::{master::Master, plan::LogPlan};
+use crate::{machines::master::Master, plan::LogPlan};
 use core::time::Duration;
 use quorate_core::{
     Input, limits,

@@ -1,7 +1,7 @@
 //! Follows the states of segments in the committed log.
 
 use super::{Ledger, Rule, reading::record};
-use crate::agreed::SEGMENT_BYTES;
+use crate::common::fixtures::SEGMENT_BYTES;
 use quorate_core::{
     command::{AddedCommand, Command},
     state::{Applied, RecordKey, State},

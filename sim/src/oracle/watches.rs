@@ -7,7 +7,13 @@ use super::{
     keys::{Bounds, Keys, revision_of, within},
     reading::short,
 };
-use crate::{agreed::GUESTS, etcd_client::span, master::Master, users::caller};
+use crate::{
+    common::{
+        etcd_keys::span,
+        fixtures::{GUESTS, caller},
+    },
+    machines::master::Master,
+};
 use quorate_core::{
     random::Rng,
     state::ROOT,

@@ -138,8 +138,10 @@ mod tests {
     use super::*;
     use crate::{
         plan::{ActionKind, Limits, generate},
-        recorded_run::run_recorded_full,
-        run::{FullOutcome, Level, run_plan},
+        runner::{
+            recorded_run::run_recorded_full,
+            run::{FullOutcome, Level, run_plan},
+        },
     };
     use serde_json::json;
 

@@ -1,7 +1,7 @@
 //! The links that each fault cuts, for both levels.
 
 use super::{FaultKind, Way};
-use crate::endpoint::Endpoint;
+use crate::common::endpoint::Endpoint;
 
 /// One direction between two machines.
 pub type Link = (Endpoint, Endpoint);

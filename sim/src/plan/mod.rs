@@ -1,4 +1,8 @@
-//! A plan: everything that determines a run. A seed only generates a plan; the plan is what runs, is saved and is replayed.
+//! A plan describes everything that determines a run. A seed only generates a plan: the plan is what is run,
+//! saved and replayed.
+//!
+//! This file defines [`Plan`]. `fault.rs`, `operation.rs` and `action.rs` define what can happen during a
+//! run. `generate/` derives a plan from a seed, and `validate/` checks that a plan can be run.
 
 mod action;
 mod damageable;

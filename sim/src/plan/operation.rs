@@ -1,7 +1,7 @@
 //! The operations of clients. These types are released: a new kind goes into `action`.
 
 use super::{EtcdStep, JobStep, Step, UserStep};
-use crate::draw::{again, chance, within};
+use crate::common::random::{again, chance, within};
 use quorate_proto::v1 as pb;
 use serde::{Deserialize, Serialize};
 

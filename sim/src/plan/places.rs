@@ -2,7 +2,7 @@
 //! fault, so a new kind needs nothing here if its fields have the usual names.
 
 use super::FaultKind;
-use crate::endpoint::Actor;
+use crate::common::endpoint::Actor;
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 

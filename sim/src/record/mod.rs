@@ -1,12 +1,14 @@
-//! Records a run: events with their causes, messages, faults, and the states of all machines over time.
+//! The output of a run. Every run has an outcome (`outcome.rs`). A core-level run can also have a
+//! [`Recording`]: events with their causes, messages, faults, and the states of all machines over time.
 //!
-//! A recorder does not affect the run or its hash. It sees each event before it is handled, each line of the log, and
-//! all machines afterwards. The queue carries the cause of each event.
+//! A recorder does not affect the run or its hash. It sees each event before it is handled, each line of the
+//! log, and all machines afterwards. The queue carries the cause of each event.
 
+pub(crate) mod outcome;
 mod recorder;
 mod state;
 
-pub use crate::{endpoint::Actor, recorded_run::run_recorded};
+pub use crate::{common::endpoint::Actor, runner::recorded_run::run_recorded};
 pub use recorder::{Recorder, Shared};
 pub use state::{ExecutorState, MasterState, Operation};
 

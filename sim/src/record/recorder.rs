@@ -2,13 +2,14 @@
 
 use super::{Band, ExecutorState, Fate, MasterState, Message, Operation, Recorded, Recording};
 use crate::{
-    client::Client,
-    endpoint::Actor,
-    event::{Event, Events, FullEvent},
-    executor::Executor,
-    master::Master,
+    common::{
+        endpoint::Actor,
+        event::{Event, Events, FullEvent},
+        queue::{Queue, UNCAUSED},
+    },
+    machines::{executor::Executor, master::Master},
     plan::{Action, Plan, places},
-    queue::{Queue, UNCAUSED},
+    workloads::client::Client,
 };
 use std::{cell::RefCell, rc::Rc};
 

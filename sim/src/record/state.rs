@@ -1,6 +1,10 @@
 //! The states of machines, as far as the timeline shows them.
 
-use crate::{client::Client, executor::Executor, master::Master, oracle::reading::brief};
+use crate::{
+    machines::{executor::Executor, master::Master},
+    oracle::reading::brief,
+    workloads::client::Client,
+};
 use quorate_core::{Node, agent::Agent, raft::Role};
 
 /// The state of a master.

@@ -1,7 +1,7 @@
 use super::*;
 use crate::{
     plan::{Limits, Plan, generate},
-    run::run_plan,
+    runner::run::run_plan,
 };
 use std::collections::BTreeSet;
 

@@ -11,12 +11,10 @@ use super::{
     workers,
 };
 use crate::{
-    declared,
-    draw::{Purpose, draw},
-    migration::operator,
+    common::random::{Purpose, draw},
     oracle::reading::brief,
     plan::{ClientPlan, EtcdStep, MigrationStep, Operation, ServiceStep},
-    requests::RequestBuilder,
+    workloads::{jobs, migration::operator, requests::RequestBuilder},
 };
 use quorate_core::random::Rng;
 use quorate_net::{Client, ClientOptions, Credentials, Login, rt::Duration};
@@ -127,7 +125,7 @@ impl SimulatedClient {
                 }
                 return;
             }
-            Operation::Declare { step, luck } => declared::request(step, luck),
+            Operation::Declare { step, luck } => jobs::request(step, luck),
             // The elections of this level are those of external mode.
             Operation::Elect { .. } => return,
             Operation::Service { step, luck } => return self.use_service(step, luck).await,

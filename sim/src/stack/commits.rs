@@ -7,8 +7,8 @@ use super::{
     membership::{Configuration, Configurations},
 };
 use crate::{
+    common::outline,
     oracle::{Ledger, Reference, Rule},
-    outline,
 };
 use core::hash::Hasher;
 use prost::bytes::Bytes;

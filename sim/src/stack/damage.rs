@@ -3,7 +3,7 @@
 
 use super::{SECOND, Simulation, World};
 use crate::{
-    draw::{Purpose, again, within},
+    common::random::{Purpose, again, within},
     oracle::Rule,
 };
 use quorate_core::types::Index;

@@ -2,7 +2,7 @@
 //! disk is halted because its process is about to be killed, the process never learns the result of its last write.
 
 use super::{Simulation, metastore::disk::Mirror};
-use crate::draw::{Purpose, again, within};
+use crate::common::random::{Purpose, again, within};
 use prost::bytes::Bytes;
 use quorate_core::{
     contract::{LogPosition, Snapshot, Write},

@@ -6,7 +6,7 @@ use super::{
     etcd::logins::password_of,
     programs::{self, Clock},
 };
-use crate::{oracle::Rule, users};
+use crate::{oracle::Rule, workloads::users};
 use quorate_core::{key_error::KeyError, random::Rng, types::NodeId};
 use quorate_net::{
     metastore::{ETCD_FULL, EtcdAccess, EtcdFiles, FileSizes, GuardedStore, Lease, MetastoreConfig, OUSTED},

@@ -2,7 +2,7 @@
 
 use super::{MILLISECOND, Simulation, masters::STOP_MS};
 use crate::{
-    draw::{Purpose, chance, within},
+    common::random::{Purpose, chance, within},
     plan::{Fault, FaultKind, Link, Topology},
 };
 use madsim::runtime::Handle;

@@ -2,13 +2,11 @@
 //! operations on a key together, by a search for a possible order.
 
 use super::commits::Commits;
-use crate::{
-    oracle::{
-        Ledger, Rule, Timestamps,
-        answers::of_records,
-        reading::{brief, job_ended},
-    },
-    wgl::{Action, Operation, Verdict, check},
+use crate::oracle::{
+    Ledger, Rule, Timestamps,
+    answers::of_records,
+    linearizability::{Action, Operation, Verdict, check},
+    reading::{brief, job_ended},
 };
 use prost::bytes::Bytes;
 use quorate_core::types::{ExecutorId, Index};
@@ -139,7 +137,7 @@ fn is_stale(request: &pb::ClientRequest) -> bool {
 /// the log alone.
 fn is_searched(key: &[u8]) -> bool {
     let is_published = key.starts_with(b"/_services/") || key.starts_with(b"proxy/");
-    !is_published && !crate::etcd_client::writes(key)
+    !is_published && !crate::workloads::etcd_client::writes(key)
 }
 
 fn key_of(request: &pb::ClientRequest) -> Option<Bytes> {

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     oracle::{Rule, reading::short},
-    users,
+    workloads::users,
 };
 use futures::TryStreamExt as _;
 use quorate_core::{

@@ -1,7 +1,7 @@
 //! Keeps which links are cut, and other faults of the network.
 
 use super::{Simulation, World};
-use crate::{draw::MILLION, endpoint::Endpoint};
+use crate::common::{endpoint::Endpoint, random::MILLION};
 use madsim::{net::NetSim, task::NodeId as MachineId};
 use quorate_client::simulated::tear_packets;
 use quorate_core::random::Rng;

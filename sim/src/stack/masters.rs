@@ -9,8 +9,8 @@ use super::{
     metastore::disk::Mirror,
 };
 use crate::{
-    draw::{Purpose, again},
-    master::WIPED_STORAGE,
+    common::random::{Purpose, again},
+    machines::master::WIPED_STORAGE,
     oracle::Rule,
     plan::{Fault, FaultKind, Plan, ServiceStep, founders::CLUSTER},
 };
@@ -367,7 +367,7 @@ impl Simulation {
             tape,
         };
 
-        let has_logins = crate::users::root(&self.world().plan).is_some();
+        let has_logins = crate::workloads::users::root(&self.world().plan).is_some();
         let started =
             start_node_under(lease, parts, security).and_then(|node| equip(node, disk, scrubbed, has_logins));
         let mut node = started.expect("the settings of a plan are valid");

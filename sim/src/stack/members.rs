@@ -5,7 +5,7 @@
 
 use super::{MILLISECOND, Simulation, World, addresses::address, history::Ended, masters::Machine};
 use crate::{
-    draw::{Purpose, chance},
+    common::random::{Purpose, chance},
     oracle::{Rule, quorum::is_quorum},
     plan::{CorePlan, Damageable, MemberAction, MemberStep, Operation},
 };

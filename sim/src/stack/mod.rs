@@ -20,12 +20,12 @@
 
 mod actions;
 mod addresses;
+mod client_actions;
 mod clients;
 mod commits;
 mod damage;
 mod decay;
 mod disk;
-mod errands;
 mod etcd;
 mod executors;
 mod external;
@@ -54,13 +54,12 @@ mod workers;
 pub mod run;
 
 use crate::{
-    draw::{Purpose, draw},
+    common::random::{Purpose, draw},
+    machines::tapes::Tapes,
     oracle::{Ledger, ProcessRules, Rule},
-    outcome::Sink,
     plan::{Action, CorePlan, FullPlan, Operation, Plan, ServiceStep, Settings},
-    requests::RequestBuilder,
-    rows::SharedRows,
-    tapes::Tapes,
+    record::outcome::Sink,
+    workloads::{requests::RequestBuilder, segments::SharedRows},
 };
 use commits::Commits;
 use core::hash::Hasher;

@@ -4,9 +4,9 @@
 //! Each runs on a machine of its own, which shares the links of its client.
 
 use super::{SECOND, Simulation, World};
-use crate::{
-    draw::{Purpose, chance},
+use crate::common::{
     endpoint::Endpoint,
+    random::{Purpose, chance},
 };
 use futures::{FutureExt as _, future::BoxFuture};
 use madsim::runtime::{Handle, NodeHandle as MachineHandle};

@@ -4,7 +4,7 @@ use super::{
     SECOND, Simulation,
     etcd::{connection::Connections, logins::usual_login},
 };
-use crate::{endpoint::Endpoint, oracle::Rule};
+use crate::{common::endpoint::Endpoint, oracle::Rule};
 use http_body_util::BodyExt as _;
 use madsim::{runtime::Handle, task::AbortHandle};
 use quorate_net::{

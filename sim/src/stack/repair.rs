@@ -5,7 +5,7 @@
 
 use super::{Simulation, World};
 use crate::{
-    endpoint::Endpoint,
+    common::endpoint::Endpoint,
     plan::{CorePlan, between, both_ways},
 };
 use std::collections::BTreeSet;

@@ -6,13 +6,12 @@ use super::{
 };
 use crate::{
     bugs::planted,
-    endpoint::Endpoint,
+    common::{endpoint::Endpoint, panics::take_panic},
+    machines::tapes::Tapes,
+    metrics::reached_marks,
     oracle::{Rule, Violation},
-    outcome::{FullOutcome, Outcome, Sink},
-    panics::take_panic,
     plan::{FullPlan, Plan},
-    reached_marks,
-    tapes::Tapes,
+    record::outcome::{FullOutcome, Outcome, Sink},
 };
 use madsim::runtime::{Handle, Runtime};
 use std::{

@@ -9,7 +9,7 @@ use super::{
     },
 };
 use crate::{
-    etcd_client::span,
+    common::etcd_keys::span,
     oracle::{Rule, watches::Subscription},
     plan::{Operation, ServiceStep},
 };

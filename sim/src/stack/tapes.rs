@@ -3,10 +3,10 @@
 
 use super::{Simulation, World};
 use crate::{
-    draw::{Purpose, within},
+    common::random::{Purpose, within},
+    machines::tapes::Tapes,
     oracle::Rule,
     plan::ServiceStep,
-    tapes::Tapes,
 };
 use quorate_core::{
     Input, Output,

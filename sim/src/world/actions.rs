@@ -2,11 +2,9 @@
 
 use super::World;
 use crate::{
-    draw::again,
-    errands::Errand,
-    event::Event,
+    common::{event::Event, random::again, time::MILLISECOND},
     plan::{Action, ActionKind},
-    time::MILLISECOND,
+    workloads::actions::ActionRequest,
 };
 
 impl World {
@@ -53,7 +51,9 @@ impl World {
             | ActionKind::Deploy { client, .. }
             | ActionKind::Rare { client, .. } => {
                 let master = again(self.plan.seed, self.time + u64::from(client)) % self.masters.len() as u64;
-                self.clients[usize::from(client)].errands.push_back((Errand::of(kind), master as u8));
+                self.clients[usize::from(client)]
+                    .action_requests
+                    .push_back((ActionRequest::of(kind), master as u8));
                 self.queue.push(self.time, Event::ClientNext { client });
                 true
             }

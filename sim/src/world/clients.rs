@@ -2,21 +2,21 @@
 
 use super::{World, describe};
 use crate::{
-    draw::{Purpose, again, chance, draw, within},
-    endpoint::Endpoint,
-    errands::Errand,
-    event::{Busy, Event, Origin},
-    invalid_requests,
-    marks::SimMark,
+    common::{
+        endpoint::Endpoint,
+        event::{Busy, Event, Origin},
+        random::{Purpose, again, chance, draw, within},
+        time::MILLISECOND,
+        wire::{self, Answer},
+    },
+    metrics::marks::SimMark,
     oracle::{
         Rule, answers,
         definitions::needs_v2,
         reading::{brief, refusal, request_id},
     },
     plan::{MessageKind, Settings},
-    store::Turn,
-    time::MILLISECOND,
-    wire::{self, Answer},
+    workloads::{actions::ActionRequest, invalid_requests, vector_store::Turn},
 };
 use bytes::Bytes;
 use prost::Message;
@@ -69,13 +69,13 @@ impl World {
     /// Lets the process of the vector store go on that runs on a client, if it has one and nothing else to do.
     fn run_store_process(&mut self, place: u8) {
         let client = &mut self.clients[usize::from(place)];
-        if !client.errands.is_empty() || !client.urgent.is_empty() {
+        if !client.action_requests.is_empty() || !client.urgent.is_empty() {
             return;
         }
 
         match self.store.turn(&mut self.ledger, place) {
             Some(Turn::Ask(run, request)) => {
-                client.errands.push_back((Errand::of_store(run, *request), client.target));
+                client.action_requests.push_back((ActionRequest::of_store(run, *request), client.target));
             }
             Some(Turn::Wait(until)) => self.queue.push(until, Event::ClientNext { client: place }),
             None => {}
@@ -358,7 +358,7 @@ impl World {
             self.store.answered(&mut self.ledger, place, run, answer);
         }
         if !self.settling {
-            client.go_on_with_errand(answer, self.masters.len() as u8);
+            client.continue_action(answer, self.masters.len() as u8);
         }
 
         if let Some(order) = client.order() {

@@ -1,7 +1,7 @@
 //! Hands out what a run has committed, so that another version of the core can apply it.
 
 use super::World;
-use crate::outcome::Outcome;
+use crate::record::outcome::Outcome;
 use quorate_core::{contract::Entry, state::State, types::Index};
 
 /// The committed log of one cluster.

@@ -1,6 +1,9 @@
 //! Describes events as lines for the log.
 
-use crate::{outline, plan::MessageKind, wire::Answer};
+use crate::{
+    common::{outline, wire::Answer},
+    plan::MessageKind,
+};
 use quorate_core::{FullInput, Input, contract::Write};
 use quorate_proto::{
     v1::{self as pb, client_reply, envelope::Body, executor_call},

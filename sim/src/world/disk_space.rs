@@ -2,7 +2,8 @@
 
 use super::{World, recoverable::kept_out};
 use crate::{
-    client::Client, event::Event, master::Master, oracle::disk_space::without_room, plan::Operation,
+    common::event::Event, machines::master::Master, oracle::disk_space::without_room, plan::Operation,
+    workloads::client::Client,
 };
 use quorate_core::{
     Node,

@@ -2,17 +2,15 @@
 
 use super::{World, describe};
 use crate::{
-    disk::StoredSnapshot,
-    draw::{Purpose, again, draw, within},
-    endpoint::Endpoint,
-    event::{DiskEvent, Event},
-    marks::SimMark,
-    master::Master,
-    notes::ToldDamage,
+    common::{
+        endpoint::Endpoint,
+        event::{DiskEvent, Event},
+        random::{Purpose, again, draw, within},
+        time::{MICROSECOND, MILLISECOND},
+    },
+    machines::{bookkeeping::ToldDamage, disk::StoredSnapshot, master::Master, value_files::ValueNews},
+    metrics::{marks::SimMark, situation::Situation},
     oracle::Rule,
-    situation::Situation,
-    time::{MICROSECOND, MILLISECOND},
-    value_files::ValueNews,
 };
 use quorate_core::{
     Input,

@@ -2,15 +2,17 @@
 
 use super::{World, describe, processes::SIGKILL};
 use crate::{
-    draw::{Purpose, draw},
-    endpoint::Endpoint,
-    event::{Event, Origin},
-    executor::{Asked, Executor, Process},
-    marks::SimMark,
+    common::{
+        endpoint::Endpoint,
+        event::{Event, Origin},
+        outline,
+        random::{Purpose, draw},
+        wire::{self, Answer, Either},
+    },
+    machines::executor::{Asked, Executor, Process},
+    metrics::marks::SimMark,
     oracle::{Rule, reading::brief},
-    outline,
     plan::MessageKind,
-    wire::{self, Answer, Either},
 };
 use bytes::Bytes;
 use prost::Message;
@@ -43,7 +45,7 @@ impl World {
         if self.plan.recovery.is_none() && place % 2 == 1 {
             config.cluster = crate::plan::founders::CLUSTER;
         }
-        crate::options::note_settings("executor", &config);
+        crate::metrics::option_coverage::note_settings("executor", &config);
         executor.agent = Some(program(config, seed, now));
         let run = executor.run;
         self.mark(20, place, run, &[]);

@@ -2,10 +2,12 @@
 
 use super::World;
 use crate::{
-    event::Event,
-    marks::SimMark,
+    common::{
+        event::Event,
+        time::{MICROSECOND, MILLISECOND},
+    },
+    metrics::marks::SimMark,
     plan::FaultKind,
-    time::{MICROSECOND, MILLISECOND},
 };
 use quorate_core::{agent::AgentInput, point::Failpoint, raft::Role};
 

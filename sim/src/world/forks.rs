@@ -3,14 +3,16 @@
 
 use super::World;
 use crate::{
-    draw::{FORK, again, draw_for},
-    endpoint::Endpoint,
-    event::{Event, Origin},
+    common::{
+        endpoint::Endpoint,
+        event::{Event, Origin},
+        random::{FORK, again, draw_for},
+        wire::{self, Answer},
+    },
     oracle::{
         AddedRule,
         reading::{brief, is_denial, refusal, request_id},
     },
-    wire::{self, Answer},
 };
 use bytes::Bytes;
 use prost::Message as _;

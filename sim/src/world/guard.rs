@@ -8,9 +8,8 @@
 
 use super::World;
 use crate::{
-    disk::Image,
-    endpoint::Endpoint,
-    master::Master,
+    common::endpoint::Endpoint,
+    machines::{disk::Image, master::Master},
     oracle::{Rule, quorum::is_quorum},
 };
 use quorate_core::{

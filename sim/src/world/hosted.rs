@@ -2,17 +2,22 @@
 
 use super::World;
 use crate::{
-    declared::{SYSTEM_JOBS, engine_call, labels},
-    draw::{Purpose, again, chance, draw, within},
-    endpoint::Endpoint,
-    event::{Event, Origin},
-    executor::Executor,
-    hosted::Hosted,
-    oracle::{Rule, declared::suits, pages::records},
+    common::{
+        endpoint::Endpoint,
+        event::{Event, Origin},
+        fixtures::SYSTEM_JOBS,
+        random::{Purpose, again, chance, draw, within},
+        time::MILLISECOND,
+        wire::Answer,
+    },
+    machines::{
+        executor::{Executor, labels},
+        process_options::Hosted,
+    },
+    metrics::situation::Situation,
+    oracle::{Rule, declared::suits, health::run_health_check, pages::records},
     plan::MessageKind,
-    situation::Situation,
-    time::MILLISECOND,
-    wire::Answer,
+    workloads::jobs::engine_call,
 };
 use bytes::Bytes;
 use pb::{client_reply::Body, engine_request::Call};
@@ -44,7 +49,7 @@ impl World {
         let Some(process) = self.executors[usize::from(place)].processes.get_mut(&serial) else { return };
         let Some(hosted) = process.hosted.as_mut().filter(|it| it.health.is_some()) else { return };
 
-        let failure = hosted.check(&mut self.ledger, &process.attempt);
+        let failure = run_health_check(hosted, &mut self.ledger, &process.attempt);
         if let (None, Some(oracles)) = (&failure, &mut self.oracles) {
             oracles.process_rules.passed(&process.attempt);
             if !process.asked && !process.killed {

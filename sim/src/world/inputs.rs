@@ -2,9 +2,9 @@
 
 use super::World;
 use crate::{
-    client::Client,
-    marks::{SimCounts, SimMark},
+    metrics::marks::{SimCounts, SimMark},
     plan::{FlowPlan, Operation, Plan},
+    workloads::client::Client,
 };
 use bytes::Bytes;
 use quorate_proto::v1::{self as pb, RefusalCode, client_reply::Body, client_request::Body as Ask};

@@ -1,7 +1,7 @@
-//! Observes which node serves, to measure [`Latency`](crate::latency::Latency). Does not affect the run.
+//! Observes which node serves, to measure [`Latency`](crate::metrics::latency::Latency). Does not affect the run.
 
 use super::World;
-use crate::{endpoint::Endpoint, oracle::quorum::is_quorum};
+use crate::{common::endpoint::Endpoint, oracle::quorum::is_quorum};
 use quorate_core::{raft::Role, types::Term};
 
 impl World {

@@ -2,16 +2,17 @@
 
 use super::{World, describe, stray};
 use crate::{
-    disk::StoredSnapshot,
-    draw::{Purpose, again, draw, within},
-    endpoint::Endpoint,
-    event::{DiskEvent, Event},
-    marks::SimMark,
-    notes::Asked,
+    common::{
+        endpoint::Endpoint,
+        event::{DiskEvent, Event},
+        outline,
+        random::{Purpose, again, draw, within},
+        time::MILLISECOND,
+        wire::{self, Either},
+    },
+    machines::{bookkeeping::Asked, disk::StoredSnapshot},
+    metrics::marks::SimMark,
     oracle::{Rule, answers, raft::quorum_term, reading::brief},
-    outline,
-    time::MILLISECOND,
-    wire::{self, Either},
 };
 use bytes::Bytes;
 use prost::Message;
@@ -84,7 +85,7 @@ impl World {
             recovered.snapshot.map(|it| Snapshot { state: self.as_loaded(at, it.state), ..it });
         // The plan's own limits of the log decide when a checkpoint is due.
         let checkpoint_bytes = self.has_value_files.then_some(u64::MAX);
-        crate::options::note_settings("master", &config);
+        crate::metrics::option_coverage::note_settings("master", &config);
         self.masters[at].node = Some(Node::full(config, recovered, seed, now, checkpoint_bytes));
         self.mark(1, place, run, &[]);
         self.line(Endpoint::Master(place), "start", || format!("run {run}"));

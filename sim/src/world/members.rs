@@ -5,15 +5,18 @@
 
 use super::World;
 use crate::{
-    draw::{Purpose, chance, draw},
-    endpoint::Endpoint,
-    event::Event,
-    marks::SimMark,
+    common::{
+        endpoint::Endpoint,
+        event::Event,
+        outline,
+        random::{Purpose, chance, draw},
+        time::MILLISECOND,
+    },
+    machines::master::Master,
+    metrics::marks::SimMark,
     oracle::{Rule, contact::LATE_HEARTBEATS, quorum::is_quorum},
-    outline,
     plan::{CorePlan, MemberAction, MemberStep, Operation},
-    requests::member_changes,
-    time::MILLISECOND,
+    workloads::requests::member_changes,
 };
 use quorate_core::{
     command::Command,
@@ -209,7 +212,7 @@ impl World {
     /// Whether a majority of these voters has intact directories, not counting this master.
     fn enough_without(&self, place: Option<usize>, voters: &Membership) -> bool {
         is_quorum(voters, |other| {
-            let whole = |it: &crate::master::Master| it.intact() && !it.gone && !it.disk.image.is_damaged();
+            let whole = |it: &Master| it.intact() && !it.gone && !it.disk.image.is_damaged();
             Some(other) != place && self.masters.get(other).is_some_and(whole) && self.is_member(other)
         })
     }
@@ -326,7 +329,7 @@ impl World {
     /// removed and added again.
     pub(super) fn operator_tidies(&mut self) {
         let Some(members) = &self.member_history.members else { return };
-        let given_up = |master: &&crate::master::Master| {
+        let given_up = |master: &&Master| {
             let standing = master.node.as_ref().map(|node| node.identity().standing());
             let denied = matches!(standing, Some(DirectoryStatus::Denied(_)));
             let useless = |given_up: &[u64]| given_up.contains(&master.storage.0) || denied;
@@ -416,7 +419,7 @@ impl World {
             return Some(format!("{} is not left", self.membership()));
         }
         let members = self.member_history.members.as_ref()?;
-        let unknown = |master: &&crate::master::Master| {
+        let unknown = |master: &&Master| {
             let own = members.get(master.id).is_some_and(|it| it.storage == 0);
             let there = master.node.is_some() && !master.outside && self.hears_its_leader(master);
             own && there && master.joins.is_some()
@@ -429,7 +432,7 @@ impl World {
 
     /// A member that has just started, and has not yet heard from a majority.
     pub(super) fn waits_for_others(&self) -> Option<String> {
-        let waits = |master: &&crate::master::Master| {
+        let waits = |master: &&Master| {
             let counts = !master.outside && !master.wiped && !master.rolled;
             counts
                 && self.is_member(usize::from(master.place))
@@ -448,7 +451,7 @@ impl World {
             let raft = leader.node.as_ref().map(|it| it.raft());
             raft.is_some_and(|raft| raft.differing().any(|(other, _)| other == node))
         };
-        let could = |master: &&crate::master::Master| {
+        let could = |master: &&Master| {
             let it = master.node.as_ref().map(|node| node.raft());
             let votes = it.is_some_and(|raft| {
                 raft.has_vote() && follows(raft) && raft.membership().is_voter(master.id)
@@ -525,7 +528,7 @@ impl World {
             return core;
         }
         let in_force = self.in_force();
-        let whole = |it: &crate::master::Master| it.intact() && !it.gone && !it.disk.image.is_damaged();
+        let whole = |it: &Master| it.intact() && !it.gone && !it.disk.image.is_damaged();
         let left_out = |place: &u8| self.plan.left_out.contains(place);
         let mut more: Vec<u8> = all();
         more.sort_by_key(left_out);

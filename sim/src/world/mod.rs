@@ -1,4 +1,9 @@
-//! The world of a run: all machines of a plan, and the event loop. It has one thread, no async code, and its own time.
+//! The core level of the simulator: a single-threaded event loop that runs all machines of a plan in
+//! simulated time, without async code.
+//!
+//! This file defines [`World`] and the loop. The other files add its methods by subject: for example,
+//! `masters.rs`, `executors.rs` and `clients.rs` drive the machines, `faults.rs` injects faults, and
+//! `settle.rs` checks that the cluster recovers afterwards.
 
 mod actions;
 mod clients;
@@ -33,30 +38,28 @@ mod ticks;
 mod values;
 
 pub use crate::{
-    event::{DiskEvent, Event, Origin},
-    hosted::Hosted,
-    time::MILLISECOND,
+    common::{
+        event::{DiskEvent, Event, Origin},
+        time::MILLISECOND,
+    },
+    machines::process_options::Hosted,
 };
 pub use committed::CommittedLog;
 
 use crate::{
-    client::Client,
-    endpoint::{Actor, Endpoint},
-    event::{Events, FullEvent},
-    executor::Executor,
-    latency::Latency,
-    marks::SimCounts,
-    master::Master,
-    meter::Cost,
-    network::Network,
+    common::{
+        endpoint::{Actor, Endpoint},
+        event::{Events, FullEvent},
+    },
+    machines::{executor::Executor, master::Master, network::Network, tapes::Tapes},
+    metrics::{latency::Latency, marks::SimCounts, meter::Cost, situation::Situation},
     oracle::{Ledger, Oracles, Register, Rule, availability::Availability, log},
-    outcome::{FullOutcome, Outcome, Sink},
     plan::{Action, CorePlan, Damageable, FullPlan, Plan, Settings},
-    record::Shared,
-    rows::SharedRows,
-    situation::Situation,
-    store::Store,
-    tapes::Tapes,
+    record::{
+        Shared,
+        outcome::{FullOutcome, Outcome, Sink},
+    },
+    workloads::{client::Client, segments::SharedRows, vector_store::Store},
 };
 use core::hash::Hasher;
 use quorate_core::{
@@ -244,7 +247,7 @@ impl World {
             stray: None,
             old_masters: Vec::new(),
             recoveries: 0,
-            root: crate::users::root(&plan),
+            root: crate::workloads::users::root(&plan),
             looked_back: None,
             held_before: None,
             committed: Vec::new(),
@@ -339,7 +342,7 @@ impl World {
 
     fn begin(&mut self) {
         inputs::planned(&self.plan, &mut self.marks);
-        use crate::draw::{Purpose, draw, within};
+        use crate::common::random::{Purpose, draw, within};
         for master in 0..self.masters.len() {
             let at = within(draw(self.plan.seed, Purpose::Start, &[0, master as u64]), 0, 50 * MILLISECOND);
             self.queue.push(at, Event::StartMaster { master: master as u8, run: 0 });

@@ -2,9 +2,9 @@
 
 use super::World;
 use crate::{
-    endpoint::Endpoint,
-    marks::SimMark,
-    network::{Scope, Trouble},
+    common::endpoint::Endpoint,
+    machines::network::{Scope, Trouble},
+    metrics::marks::SimMark,
     plan::{FaultKind, Link, MessageKind, Topology, between, both_ways, to_masters},
 };
 
@@ -53,7 +53,7 @@ impl World {
             FaultKind::Filter { from, to, what } => Trouble {
                 scope: Scope::Some(between(from, if to.is_empty() { &all } else { to })),
                 only: Some(*what),
-                loss_ppm: crate::draw::MILLION,
+                loss_ppm: crate::common::random::MILLION,
                 mark: Some(SimMark::FilterDropped),
                 ..Trouble::default()
             },

@@ -6,14 +6,15 @@
 
 use super::{World, stray::Stray};
 use crate::{
-    disk::Image,
-    draw::{OLD_MASTERS, again, draw_for, within},
-    endpoint::Endpoint,
-    event::Event,
-    master::WIPED_STORAGE,
+    common::{
+        endpoint::Endpoint,
+        event::Event,
+        outline,
+        random::{OLD_MASTERS, again, draw_for, within},
+        time::MILLISECOND,
+    },
+    machines::{disk::Image, master::WIPED_STORAGE},
     oracle::AddedRule,
-    outline,
-    time::MILLISECOND,
 };
 use core::time::Duration;
 use quorate_core::{

@@ -2,17 +2,20 @@
 
 use super::World;
 use crate::{
-    declared::labels,
-    draw::{Purpose, again, chance, draw, within},
-    endpoint::Endpoint,
-    event::Event,
-    executor::{Grace, Process},
-    hosted::Hosted,
-    marks::SimMark,
+    common::{
+        endpoint::Endpoint,
+        event::Event,
+        random::{Purpose, again, chance, draw, within},
+        time::MILLISECOND,
+    },
+    machines::{
+        executor::{Grace, Process, labels},
+        process_options::Hosted,
+    },
+    metrics::marks::SimMark,
     oracle::{Rule, launches::Machine, processes::ProcessReport},
     plan::Behaviour,
-    site,
-    time::MILLISECOND,
+    workloads::website,
 };
 use quorate_core::{
     agent::{Agent, AgentInput, ProcessEvent},
@@ -100,7 +103,7 @@ impl World {
         executor.graces.insert(serial, Grace { stop_timeout, ends: None });
         let guard = (deadline != Time::FAR).then(|| executor.clock.true_time(deadline).max(self.time));
         let starts =
-            self.time + (within(again(luck, 4), 1, 20) + site::start_ms(specification)) * MILLISECOND;
+            self.time + (within(again(luck, 4), 1, 20) + website::start_ms(specification)) * MILLISECOND;
         self.queue.push(starts, Event::ProcessUp { executor: place, serial });
         if let Some(guard) = guard {
             self.queue.push(guard, Event::Guard { executor: place, serial });

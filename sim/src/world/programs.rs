@@ -6,8 +6,11 @@
 
 use super::World;
 use crate::{
-    endpoint::Endpoint, event::Event, marks::SimMark, oracle::Rule, plan::Operation, situation::Situation,
-    time::MILLISECOND,
+    common::{endpoint::Endpoint, event::Event, time::MILLISECOND},
+    machines::master::Master,
+    metrics::{marks::SimMark, situation::Situation},
+    oracle::Rule,
+    plan::Operation,
 };
 use quorate_core::{
     Node,
@@ -207,7 +210,7 @@ impl World {
         let all: BTreeSet<usize> = self.membership().members().map(|node| node.0 as usize - 1).collect();
         let heard = |place: &usize| {
             // A leader does not count masters that do not take part or have lost their directory.
-            let hears = |it: &&crate::master::Master| {
+            let hears = |it: &&Master| {
                 let takes_part = it
                     .node
                     .as_ref()

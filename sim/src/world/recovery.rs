@@ -3,15 +3,17 @@
 //! no directory has is lost, but everything else must be kept, and no task may run twice at the same time.
 
 use super::{World, members::MemberHistory, programs::Levels};
-use crate::{declared::SCHEDULES, plan::founders::CLUSTER};
 use crate::{
-    disk::{Disk, Image, StoredSnapshot},
-    marks::SimMark,
-    master::WIPED_STORAGE,
+    common::time::MILLISECOND,
+    machines::{
+        disk::{Disk, Image, StoredSnapshot},
+        master::WIPED_STORAGE,
+    },
+    metrics::marks::SimMark,
     oracle::{Duties, Logs, Promises, Reference, RetainedLog, Rule, Timestamps, quorum::is_quorum},
     plan::{CorePlan, FaultKind, Plan, RecoveryPlan},
-    time::MILLISECOND,
 };
+use crate::{plan::founders::CLUSTER, workloads::jobs::SCHEDULES};
 use bytes::Bytes;
 use quorate_core::state::State;
 use quorate_core::{

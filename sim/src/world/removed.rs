@@ -1,7 +1,10 @@
 //! Masters that run on although their directory was removed or replaced. Each must learn that, if any master can tell it.
 
 use super::World;
-use crate::{endpoint::Endpoint, master::Master, oracle::directories::is_given_up, situation::Situation};
+use crate::{
+    common::endpoint::Endpoint, machines::master::Master, metrics::situation::Situation,
+    oracle::directories::is_given_up,
+};
 use quorate_core::{Node, types::NodeId};
 
 impl World {

@@ -2,18 +2,18 @@
 
 use super::{World, describe, masters::fingerprint};
 use crate::{
-    draw::{Purpose, again, chance, draw, within},
-    endpoint::Endpoint,
-    event::{Event, Origin},
-    executor::place_of,
-    marks::SimMark,
-    master::Waiting,
-    options,
+    common::{
+        endpoint::Endpoint,
+        event::{Event, Origin},
+        outline,
+        random::{Purpose, again, chance, draw, within},
+        time::MILLISECOND,
+        wire::{self, Answer, Either},
+    },
+    machines::{executor::place_of, master::Waiting},
+    metrics::{marks::SimMark, option_coverage},
     oracle::{Rule, answers, limit_refusals, reading::brief},
-    outline,
     plan::MessageKind,
-    time::MILLISECOND,
-    wire::{self, Answer, Either},
 };
 use bytes::Bytes;
 use prost::Message;
@@ -40,11 +40,11 @@ impl World {
         }
         let (request, added) = match Either::<pb::ClientRequest, v2::AddedRequest>::decode(bytes.clone()) {
             Ok(Either::Released(request)) => {
-                options::note_request(options::RELEASED_REQUEST, &request);
+                option_coverage::note_request(option_coverage::RELEASED_REQUEST, &request);
                 (request, None)
             }
             Ok(Either::Added(added)) => {
-                options::note_request(options::ADDED_REQUEST, &added);
+                option_coverage::note_request(option_coverage::ADDED_REQUEST, &added);
                 (outline::of_request(&added), Some(added))
             }
             Err(error) => {

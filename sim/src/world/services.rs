@@ -1,7 +1,12 @@
 //! What keeps services up on a machine, and what gets in the way: restarts in place, images, and processes that fail.
 
 use super::World;
-use crate::{agreed::BACKLOG, event::Event, oracle::AddedRule, plan::ActionKind, site::MISSING_IMAGE};
+use crate::{
+    common::{event::Event, fixtures::BACKLOG},
+    oracle::AddedRule,
+    plan::ActionKind,
+    workloads::website::MISSING_IMAGE,
+};
 use quorate_core::{
     agent::{Agent, FullAgentInput, ProcessEvent},
     types::{AttemptId, Time},

@@ -5,14 +5,12 @@
 
 use super::{World, recoverable::recoverable};
 use crate::{
-    endpoint::Endpoint,
-    event::Event,
-    executor::Executor,
-    marks::SimMark,
-    master::Master,
+    common::{endpoint::Endpoint, event::Event, time::MILLISECOND},
+    machines::{executor::Executor, master::Master},
+    metrics::marks::SimMark,
     oracle::{AddedRule, Rule, keys::unswept_key, pages::kept_room, reading::job_ended},
     plan::{CorePlan, FaultKind, Operation, between, both_ways},
-    time::MILLISECOND,
+    workloads::client::Client,
 };
 use quorate_core::{
     Node,
@@ -89,7 +87,7 @@ impl World {
         for place in 0..self.clients.len() {
             let client = &mut self.clients[place];
             client.doubles.clear();
-            client.errands.clear();
+            client.action_requests.clear();
             client.stalls = client.stalls.min(1);
             if self.plan.core.is_some() {
                 client.queue_final_operations();
@@ -331,7 +329,7 @@ impl World {
 
     /// Lets an idle client cancel all services.
     fn cancel_services(&mut self, open: &[(String, pb::JobState, bool)]) {
-        let idle = |client: &crate::client::Client| client.busy.is_none() && client.urgent.is_empty();
+        let idle = |client: &Client| client.busy.is_none() && client.urgent.is_empty();
         let Some(place) = self.clients.iter().position(idle) else { return };
         for (id, state, service) in open {
             // A cancel would hide that a service without tasks does not come to rest by itself.

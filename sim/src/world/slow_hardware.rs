@@ -2,10 +2,9 @@
 
 use super::World;
 use crate::{
-    agreed::HOLDER_LUCK,
+    common::{fixtures::HOLDER_LUCK, time::MILLISECOND},
     oracle::{AddedRule, quorum::is_quorum},
     plan::{Action, ActionKind, EtcdStep, FaultKind, Operation, Plan},
-    time::MILLISECOND,
 };
 use quorate_core::{
     contract::Timing, level::ADAPTIVE_TIMEOUTS_LEVEL, limits::KEY_LEASE_GRACE_MS, types::Term,

@@ -6,14 +6,10 @@
 
 use super::World;
 use crate::{
-    endpoint::Endpoint,
-    event::Event,
-    marks::SimMark,
-    master::Master,
+    common::{endpoint::Endpoint, event::Event, outline, time::MILLISECOND},
+    machines::master::Master,
+    metrics::{marks::SimMark, situation::Situation},
     oracle::{Rule, answers::is_stale_read, quorum::is_quorum},
-    outline,
-    situation::Situation,
-    time::MILLISECOND,
 };
 use quorate_core::{
     Input, Node,

@@ -2,16 +2,16 @@
 
 use super::World;
 use crate::{
-    draw::{Purpose, draw, within},
-    endpoint::Endpoint,
-    event::{Event, FullEvent},
-    marks::SimMark,
-    master::Master,
-    notes::Batch,
+    common::{
+        endpoint::Endpoint,
+        event::{Event, FullEvent},
+        outline,
+        random::{Purpose, draw, within},
+        time::MICROSECOND,
+    },
+    machines::{bookkeeping::Batch, master::Master, value_files::ValueNews},
+    metrics::marks::SimMark,
     oracle::{Rule, disk_space},
-    outline,
-    time::MICROSECOND,
-    value_files::ValueNews,
 };
 use quorate_core::{FullInput, Input, Node, limits::TURN_INPUTS, raft::Role, types::Time};
 use quorate_proto::v1 as pb;

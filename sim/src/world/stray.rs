@@ -8,15 +8,17 @@
 
 use super::World;
 use crate::{
-    disk::Image,
-    draw::{Purpose, draw},
-    endpoint::Endpoint,
-    event::Event,
+    common::{
+        endpoint::Endpoint,
+        event::Event,
+        outline,
+        random::{Purpose, draw},
+        time::MILLISECOND,
+        wire::{self, Either},
+    },
+    machines::disk::Image,
     oracle::Rule,
-    outline,
     plan::founders::member,
-    time::MILLISECOND,
-    wire::{self, Either},
 };
 use bytes::Bytes;
 use core::time::Duration;

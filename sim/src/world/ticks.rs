@@ -2,11 +2,10 @@
 
 use super::World;
 use crate::{
-    event::Event,
-    marks::SimMark,
-    network::{Scope, Trouble},
+    common::{event::Event, time::MILLISECOND},
+    machines::network::{Scope, Trouble},
+    metrics::marks::SimMark,
     plan::{FaultKind, between, both_ways},
-    time::MILLISECOND,
 };
 use quorate_core::types::ExecutorId;
 

@@ -2,13 +2,14 @@
 
 use super::World;
 use crate::{
-    disk::StoredSnapshot,
-    draw::{Purpose, again, draw, within},
-    endpoint::Endpoint,
-    event::{DiskEvent, Event},
-    marks::SimMark,
+    common::{
+        endpoint::Endpoint,
+        event::{DiskEvent, Event},
+        random::{Purpose, again, draw, within},
+    },
+    machines::{disk::StoredSnapshot, value_files::ValueNews},
+    metrics::marks::SimMark,
     oracle::{AddedRule, Rule},
-    value_files::ValueNews,
 };
 use bytes::Bytes;
 use quorate_core::{

@@ -1,7 +1,7 @@
 //! `cargo sim fleet --segments`: a leader with very many flushed segments on its query nodes.
 
 use super::{ExitStatus, Leader};
-use crate::rows::Rows;
+use crate::workloads::segments::Rows;
 use pb::{ParticipantRole, client_request::Body as Ask};
 use quorate_core::{
     FullInput,

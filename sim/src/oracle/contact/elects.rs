@@ -1,7 +1,7 @@
 //! Checks that a node leads when it may: after votes of a majority, or when a leader transfers its leadership.
 
 use super::{Ledger, NodeView, Rule, Stepped};
-use crate::{oracle::quorum::is_quorum, situation::Situation};
+use crate::{metrics::situation::Situation, oracle::quorum::is_quorum};
 use quorate_core::{
     Node,
     identity::DirectoryStatus,

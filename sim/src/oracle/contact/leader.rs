@@ -5,7 +5,7 @@ use super::{
     super::{flow::REPEAT_HEARTBEATS, quorum::reached},
     Contact, Followers, Ledger, NodeView, Rule, Stepped,
 };
-use crate::{master::Master, situation::Situation};
+use crate::{machines::master::Master, metrics::situation::Situation};
 use quorate_core::{
     level::ADAPTIVE_TIMEOUTS_LEVEL,
     limits::DISK_ALLOWANCE,

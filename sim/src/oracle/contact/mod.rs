@@ -8,7 +8,7 @@ mod sending;
 mod waits;
 
 use super::{Ledger, Rule, flow::Flow};
-use crate::{master::Master, situation::Situation};
+use crate::{machines::master::Master, metrics::situation::Situation};
 use core::time::Duration;
 use followers::Followers;
 use quorate_core::{

@@ -1,7 +1,7 @@
 //! Checks which messages a node may send: only after its handshakes, and only as an answer where one is required.
 
 use super::{Ledger, NodeView, Rule};
-use crate::{master::Master, oracle::quorum::is_quorum};
+use crate::{machines::master::Master, oracle::quorum::is_quorum};
 use quorate_core::{
     contract::Timing,
     limits::LAST_RESORT,

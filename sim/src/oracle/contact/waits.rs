@@ -1,7 +1,7 @@
 //! Checks how long a node waits before an election: not at all if its leader is known to be gone, and longer if leaders change too often.
 
 use super::{Ledger, NodeView, Rule, Stepped, sending::Said};
-use crate::situation::Situation;
+use crate::metrics::situation::Situation;
 use core::time::Duration;
 use quorate_core::{
     Input, Node,

@@ -2,7 +2,7 @@
 
 use super::{Memory, Step, is_active, job as find};
 use crate::{
-    declared::PERIOD_MS,
+    common::fixtures::SCHEDULE_PERIOD_MS,
     oracle::{Ledger, Rule, pages::reservations, reading::job_ended},
 };
 use pb::{JobState, JobType, Overlap, TaskState};
@@ -91,7 +91,7 @@ fn runs(
     let ([was, cursor], wall_ms) =
         ([old, job].map(|it| it.progress().cursor.unwrap_or_default()), step.proposal.wall_ms);
     let Some(due) = runs.iter().find(|due| due.job == job.id && was != cursor) else { return };
-    let (run, name) = (wall_ms - wall_ms % PERIOD_MS, format!("{id}.{}", due.name));
+    let (run, name) = (wall_ms - wall_ms % SCHEDULE_PERIOD_MS, format!("{id}.{}", due.name));
     let open = children(step.before, id).filter(|it| !job_ended(it.state())).count();
     let is_stopping = |it: &pb::Reservation| {
         let parent = |job: &str| find(step.before, job).map(|job| job.progress().parent.as_str());
@@ -121,7 +121,7 @@ fn runs(
         Rule::RunOnce,
         is_started == is_wanted
             && !job.progress().paused
-            && cursor.next_wall_ms == done - done % PERIOD_MS + PERIOD_MS,
+            && cursor.next_wall_ms == done - done % SCHEDULE_PERIOD_MS + SCHEDULE_PERIOD_MS,
         says,
     );
     if is_started {

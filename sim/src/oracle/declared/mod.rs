@@ -14,7 +14,7 @@ pub(super) use engine::change_of;
 pub(crate) use placement::suits;
 
 use super::Ledger;
-use crate::agreed::SECRET_KEY;
+use crate::common::fixtures::SECRET_KEY;
 use pb::{ExecutorDrain, JobState};
 use quorate_core::{
     command::{Command, Proposal},

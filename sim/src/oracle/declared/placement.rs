@@ -2,13 +2,13 @@
 
 use super::{Step, is_active, keeps_system_tasks};
 use crate::{
+    metrics::situation::Situation,
     oracle::{
         Ledger, Rule,
         definitions::absent,
         pages::{NO_TASK, kept_room, records, reservations, service_claims},
         reading::record,
     },
-    situation::Situation,
 };
 use pb::{Comparison, TaskState, change_registry_request::Change as Registry, client_request::Body as Ask};
 use quorate_core::{

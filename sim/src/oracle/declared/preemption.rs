@@ -5,12 +5,12 @@ use super::{
     placement::{Contender, held, reserved, waiting},
 };
 use crate::{
+    metrics::situation::Situation,
     oracle::{
         Ledger, Rule,
         pages::{records, reservations, service_claims},
         reading::record,
     },
-    situation::Situation,
 };
 use pb::{change_registry_request::Change, client_request::Body as Ask};
 use quorate_core::{

@@ -1,13 +1,12 @@
-//! Checks each task of the backlog that is placed against what the [website](crate::site) lacks, by adding up slots.
+//! Checks each task of the backlog that is placed against what the [website](crate::workloads::website) lacks, by adding up slots.
 
 use super::{
     Step, is_active, job,
     placement::{Contender, held, suits},
 };
 use crate::{
-    agreed::BACKLOG,
+    common::fixtures::{BACKLOG, SITE_SERVICE, URGENT},
     oracle::{AddedRule, Ledger, pages::reservations},
-    site::{SERVICE, URGENT},
 };
 use quorate_core::{
     offer::SLOTS,
@@ -17,7 +16,9 @@ use quorate_proto::v1 as pb;
 
 pub(super) fn check(ledger: &mut Ledger, step: &Step<'_>) {
     let state = step.after;
-    let Some((id, site)) = JobId::parse(SERVICE).zip(job(state, SERVICE).filter(|it| is_active(it))) else {
+    let Some((id, site)) =
+        JobId::parse(SITE_SERVICE).zip(job(state, SITE_SERVICE).filter(|it| is_active(it)))
+    else {
         return;
     };
     let need = u64::from(site.specification().slots_per_task);
@@ -45,13 +46,14 @@ pub(super) fn check(ledger: &mut Ledger, step: &Step<'_>) {
             other.directory == executor.directory && other.directory != 0 && other.id < executor.id
         };
         let dead = held.iter().filter(|it| {
-            it.job.id == SERVICE && state.executor(ExecutorId(it.task.executor)).is_some_and(is_former)
+            it.job.id == SITE_SERVICE && state.executor(ExecutorId(it.task.executor)).is_some_and(is_former)
         });
         let backs_off = pending
             .iter()
             .any(|task| task.not_before_ms > state.time().0 && task.last_executor == executor.id);
-        let could_fit =
-            left(|it| it.job.id == SERVICE) >= need && !backs_off && suits(site.specification(), executor);
+        let could_fit = left(|it| it.job.id == SITE_SERVICE) >= need
+            && !backs_off
+            && suits(site.specification(), executor);
 
         let wanted = need * (dead.count() as u64).max((is_short && could_fit).into());
         ledger.hold_added(AddedRule::RoomFirst, left(|_| true) >= wanted, || {

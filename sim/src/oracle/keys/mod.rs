@@ -14,9 +14,9 @@ use super::{
     Ledger, Rule,
     reading::{is_denial, refusal, short},
 };
-use crate::{
-    agreed::{CHOSEN_IDS, ELECTION_KEY, ELECTION_WORK},
-    etcd_client::FENCED,
+use crate::common::{
+    etcd_keys::FENCED,
+    fixtures::{CHOSEN_IDS, ELECTION_KEY, ELECTION_WORK},
     outline,
 };
 use limits::Limits;

@@ -1,8 +1,8 @@
 //! How much history a leader must leave when it compacts by itself, as `docs/guides/keys.md` promises.
 
 use crate::{
+    metrics::situation::Situation,
     oracle::{AddedRule, Ledger},
-    situation::Situation,
 };
 use quorate_core::types::ClusterTime;
 use quorate_proto::v1::key_limits::History;

@@ -2,7 +2,7 @@
 
 use super::{Change, Step};
 use crate::{
-    agreed::DATABASE_CONFIGS,
+    common::fixtures::DATABASE_CONFIGS,
     oracle::{AddedRule, Ledger},
 };
 use quorate_core::level::V2_LEVEL;

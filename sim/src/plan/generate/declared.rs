@@ -84,7 +84,7 @@ pub(super) fn declared(draws: &mut Rng, plan: &mut Plan) -> Vec<Fault> {
     }
     for _ in 0..draws.range(0, 3) {
         let at_ms = sometime(draws, plan);
-        add(plan, user, at_ms, Operation::Put { key: crate::agreed::SECRET_KEY.to_owned() });
+        add(plan, user, at_ms, Operation::Put { key: crate::common::fixtures::SECRET_KEY.to_owned() });
     }
     if percent(draws, 30) {
         let at_ms = sometime(draws, plan);

@@ -2,7 +2,7 @@
 
 use super::{PART_DEFINITIONS, leader_changes::add, percent, pick, states::more_clients, upgrades};
 use crate::{
-    endpoint::PLACES,
+    common::endpoint::PLACES,
     plan::{Action, ActionKind, JobEdit as Edit, JobStep as Step, Operation, Plan},
 };
 use quorate_core::random::Rng;

@@ -2,7 +2,7 @@
 
 use super::{PART_ELECTION, leader_changes::add, percent, pick, staging::sometime, states::more_clients};
 use crate::{
-    endpoint::PLACES,
+    common::endpoint::PLACES,
     plan::{ElectionStep as Step, Fault, FaultKind, Operation, Plan},
 };
 use quorate_core::{level::KEYS_LEVEL, random::Rng};

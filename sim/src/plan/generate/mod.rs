@@ -33,7 +33,7 @@ use super::{
     Action, ClientPlan, Damageable, DiskPlan, Fault, FaultKind, FullPlan, NetworkPlan, Operation, Plan,
     RecoveryPlan, Settings, validate::TIME_MOST_MS,
 };
-use crate::{draw::again, endpoint::PLACES};
+use crate::common::{endpoint::PLACES, random::again};
 use quorate_core::{level::VALUE_FILES_LEVEL, random::Rng};
 
 /// Increased with every change of the plans that seeds generate.

@@ -4,7 +4,7 @@ use super::{
     PART_ORDERS, leader_changes::add, percent, pick, staging::sometime, states::more_clients, upgrades,
 };
 use crate::{
-    endpoint::PLACES,
+    common::endpoint::PLACES,
     plan::{Action, ActionKind, Operation, Plan},
 };
 use quorate_core::random::Rng;

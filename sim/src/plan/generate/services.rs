@@ -10,7 +10,7 @@ use super::{
     states::more_clients,
 };
 use crate::{
-    endpoint::PLACES,
+    common::endpoint::PLACES,
     plan::{
         EtcdStep, Fault, FaultKind, JobStep, MigrationStep, Operation, Plan, ServiceStep as Step, UserStep,
     },

@@ -8,8 +8,7 @@ use super::{
     states::more_clients,
 };
 use crate::{
-    draw::again,
-    endpoint::PLACES,
+    common::{endpoint::PLACES, random::again},
     plan::{
         Action, ActionKind, Damageable, Fault, FaultKind, FullPlan, LogPlan, MemberAction, MemberStep,
         Operation, Plan, Settings, TlsStep,

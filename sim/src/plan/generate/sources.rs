@@ -6,7 +6,7 @@ use super::{
     states::more_clients,
 };
 use crate::{
-    endpoint::PLACES,
+    common::endpoint::PLACES,
     plan::{Fault, FaultKind, MigrationStep as Step, Operation, Plan},
 };
 use quorate_core::{level::SOURCES_LEVEL, random::Rng};

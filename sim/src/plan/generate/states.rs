@@ -8,7 +8,7 @@ use super::{
     staging::quick,
 };
 use crate::{
-    endpoint::PLACES,
+    common::endpoint::PLACES,
     plan::{
         ClientPlan, Expectation, Fault, FaultKind, JobPlan, MemberAction, MemberStep, Operation, Plan, Way,
     },

@@ -5,7 +5,7 @@ use super::{
     staging::{client, planned, sometime},
 };
 use crate::{
-    draw::again,
+    common::random::again,
     plan::{Fault, FaultKind, Operation, Plan},
 };
 use quorate_core::{

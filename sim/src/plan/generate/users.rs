@@ -2,7 +2,7 @@
 
 use super::{leader_changes::add, percent, pick, states::more_clients, upgrades};
 use crate::{
-    agreed::GUESTS,
+    common::fixtures::GUESTS,
     plan::{EtcdStep, Expectation, Fault, JobPlan, Operation, Plan, UserStep as Step},
 };
 use quorate_core::{level::KEYS_LEVEL, random::Rng};

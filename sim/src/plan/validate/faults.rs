@@ -5,7 +5,7 @@ use super::{
     checks::{Checked, place, places, range, range_signed, wrong},
 };
 use crate::{
-    draw::MILLION,
+    common::random::MILLION,
     plan::{Fault, FaultKind, Plan},
 };
 use quorate_core::point::Failpoint;

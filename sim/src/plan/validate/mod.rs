@@ -8,7 +8,7 @@ use super::{
     ActionKind, ClockPlan, Fault, FaultKind, FullPlan, Plan, Settings,
     places::{Moves, first_missing},
 };
-use crate::{draw::MILLION, endpoint::PLACES};
+use crate::common::{endpoint::PLACES, random::MILLION};
 use checks::{Checked, places, range, range_signed, session, wrong};
 use core::fmt::{self, Display};
 use operations::operation;

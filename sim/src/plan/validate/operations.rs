@@ -5,7 +5,7 @@ use super::{
     checks::{Checked, place, range, range_or_default, wrong},
 };
 use crate::{
-    draw::MILLION,
+    common::random::MILLION,
     plan::{JobPlan, Look, Operation, Step, operation::BACKOFF_INITIAL_MS},
 };
 use quorate_core::{level::FEATURE_LEVEL, limits};

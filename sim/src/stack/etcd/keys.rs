@@ -1,7 +1,7 @@
 //! Sends a call on keys or leases with the method of etcd's API that carries it, and has the answer checked.
 
 use super::answers::Call;
-use crate::{oracle::reading::short, outline, stack::SimulatedClient};
+use crate::{common::outline, oracle::reading::short, stack::SimulatedClient};
 use futures::{TryStreamExt as _, future::join_all, stream};
 use quorate_net::Connection;
 use quorate_proto::{

@@ -5,7 +5,7 @@ use super::passwords::USER;
 use crate::{
     plan::{Plan, UserStep},
     stack::{SECOND, SimulatedClient},
-    users,
+    workloads::users,
 };
 use pb::change_users_request::Change;
 use quorate_core::{key_error::KeyError, random::Rng, state::ROOT};

@@ -2,11 +2,12 @@
 
 use super::{job_type, output::Writer};
 use crate::{
-    clock::Clock,
-    declared::labels,
-    draw::{Purpose, within},
+    common::{
+        outline,
+        random::{Purpose, within},
+    },
+    machines::{clock::Clock, executor::labels},
     oracle::{Rule, launches, reading::brief},
-    outline,
     stack::Simulation,
 };
 use futures::{FutureExt as _, future::BoxFuture};

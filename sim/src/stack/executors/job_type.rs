@@ -3,7 +3,7 @@
 
 use super::RESOURCES;
 use crate::{
-    draw::Purpose,
+    common::random::Purpose,
     oracle::Rule,
     stack::{MILLISECOND, SimulatedClient, Simulation, World},
 };

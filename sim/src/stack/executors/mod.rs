@@ -11,9 +11,8 @@ pub(super) mod processes;
 
 use super::{Simulation, World, etcd::logins::usual_login};
 use crate::{
-    clock::Clock,
-    declared,
-    draw::{Purpose, draw},
+    common::random::{Purpose, draw},
+    machines::{clock::Clock, executor::labels},
     oracle::Rule,
     plan::{ExecutorsPlan, Plan, founders::CLUSTER},
 };
@@ -148,7 +147,7 @@ fn config(place: usize, plan: &ExecutorsPlan) -> AgentConfig {
         name: format!("executor-{}", place + 1),
         address: format!("{}:7003", ip(place)),
         slots: plan.slots,
-        labels: if plan.offers { declared::labels(place as u8) } else { Vec::new() },
+        labels: if plan.offers { labels(place as u8) } else { Vec::new() },
         directory: place as u64 + 1,
         heartbeat: Duration::from_millis(plan.heartbeat_ms),
         lease: plan.lease(),

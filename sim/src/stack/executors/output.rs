@@ -1,7 +1,7 @@
 //! What simulated processes print, and clients that read it through a master. Each byte follows from its attempt and its offset.
 
 use crate::{
-    draw::{again, within},
+    common::random::{again, within},
     oracle::Rule,
     stack::{SimulatedClient, Simulation},
 };

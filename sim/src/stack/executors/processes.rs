@@ -2,10 +2,9 @@
 //! because a guard outlives its agent.
 
 use crate::{
-    draw::{Purpose, again, within},
-    executor::Process,
-    hosted::Hosted,
-    oracle::{Rule, processes::ProcessReport, results::Claim},
+    common::random::{Purpose, again, within},
+    machines::{executor::Process, process_options::Hosted},
+    oracle::{Rule, health::run_health_check, processes::ProcessReport, results::Claim},
     plan::Behaviour,
     stack::{MILLISECOND, Simulation, World},
 };
@@ -291,7 +290,7 @@ impl World {
         let Some(hosted) = running.and_then(|it| it.process.hosted.as_mut()) else {
             return Some("it has ended".to_owned());
         };
-        let failure = hosted.check(&mut self.ledger, attempt);
+        let failure = run_health_check(hosted, &mut self.ledger, attempt);
         if failure.is_none() {
             self.process_rules.passed(attempt);
         }

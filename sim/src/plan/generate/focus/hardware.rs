@@ -2,7 +2,7 @@
 
 use super::{Stage, stage::READY_MS};
 use crate::{
-    agreed::HOLDER_LUCK,
+    common::fixtures::HOLDER_LUCK,
     plan::{Action, ActionKind, EtcdStep, FaultKind, JobPlan, Operation},
 };
 use quorate_core::limits::TRAILING_ENTRIES;

@@ -2,7 +2,7 @@
 
 use super::{super::scenes, Stage, stage::READY_MS};
 use crate::{
-    agreed::{ENGINES, SECRET_KEY, SERVICES},
+    common::fixtures::{ENGINES, SECRET_KEY, SERVICES},
     plan::{FaultKind, JobPlan, JobStep as Step, Look, Operation, RareRequest as Rare, SeldomPlan},
 };
 use quorate_core::{

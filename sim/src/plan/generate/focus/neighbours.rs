@@ -6,7 +6,7 @@ use super::{
     stage::READY_MS,
 };
 use crate::{
-    agreed::GUESTS,
+    common::fixtures::GUESTS,
     plan::{ElectionStep, FaultKind, MigrationStep, Operation, RareRequest as Rare, Step, UserStep},
 };
 

@@ -2,7 +2,7 @@
 
 use super::stage::{READY_MS, Stage};
 use crate::{
-    agreed::{BACKLOG, SITE_SECRET},
+    common::fixtures::{BACKLOG, SITE_SECRET},
     plan::{
         FaultKind, Look, Operation,
         action::{Action, ActionKind, Site, SiteStep},

@@ -1,0 +1,57 @@
+//! Encodes messages for the simulated network. Events carry only bytes, so the encoding identifies the
+//! protobuf package of each message.
+
+use bytes::{Buf as _, Bytes};
+use prost::{DecodeError, Message};
+use quorate_proto::{v1 as pb, v2};
+
+/// The first byte of a message of `quorate.v2`. No protobuf message begins with it, because no field has the number 0.
+const ADDED: u8 = 0;
+
+/// A message of either package.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Either<Released, Added> {
+    Released(Released),
+    Added(Added),
+}
+
+/// The request of a client.
+pub(crate) type Request = Either<pb::client_request::Body, v2::AddedRequest>;
+
+impl<Released: Message + Default, Added: Message + Default> Either<Released, Added> {
+    pub(crate) fn decode(mut bytes: Bytes) -> Result<Self, DecodeError> {
+        if bytes.first() != Some(&ADDED) {
+            return Released::decode(bytes).map(Self::Released);
+        }
+
+        bytes.advance(1);
+        Added::decode(bytes).map(Self::Added)
+    }
+}
+
+/// The bytes of the added message if there is one, and else those of the released one.
+pub(crate) fn encode(released: &impl Message, added: Option<&impl Message>) -> Bytes {
+    match added {
+        Some(added) => [&[ADDED], &added.encode_to_vec()[..]].concat().into(),
+        None => released.encode_to_vec().into(),
+    }
+}
+
+/// A master's answer, with what a real connection carries beside it.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Answer {
+    #[prost(message, required, tag = "1")]
+    pub(crate) reply: pb::ClientReply,
+    /// `None`: the master's program knows no tails, so their absence says nothing.
+    #[prost(message, optional, tag = "2")]
+    pub(crate) tail: Option<v2::ReplyTail>,
+    #[prost(enumeration = "pb::RefusalReason", tag = "3")]
+    pub(crate) reason: i32,
+}
+
+impl Answer {
+    /// What the client library hands to a caller that reads tails.
+    pub(crate) fn into_full(self) -> v2::FullReply {
+        v2::FullReply::new(self.reply, self.tail.unwrap_or_default())
+    }
+}

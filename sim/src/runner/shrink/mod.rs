@@ -1,0 +1,191 @@
+//! Shrinks a failing plan by delta debugging: it removes faults, operations and machines, and reduces times, numbers
+//! and settings, until nothing more can be removed. A smaller plan is accepted only if it violates the same rule.
+//!
+//! Candidates run in parallel, and the first failing one in their order is taken, so that the result does not depend on
+//! the number of threads. Random draws are independent of each other, so removing one part does not change the rest.
+
+mod benign;
+mod bugs;
+mod machines;
+mod reduce;
+mod search;
+mod times;
+
+pub(crate) use bugs::full_table;
+pub use bugs::{Row, table};
+
+use crate::{
+    oracle::{FullViolation, Violation},
+    plan::{FullPlan, Plan},
+    runner::run::Level,
+};
+use search::Search;
+pub(crate) use search::events_bound;
+use std::{
+    fmt,
+    time::{Duration, Instant},
+};
+
+/// How many other seeds are tried when the plan's own seed gives no smaller plan: they lead to other latencies.
+const OTHER_SEEDS: u64 = 4;
+
+/// How to shrink.
+#[derive(Clone, Copy)]
+pub struct Options<'a> {
+    /// The level on which plans run.
+    pub level: Level,
+    /// The time after which no more candidates are started.
+    pub budget: Duration,
+    /// The number of threads.
+    pub threads: usize,
+    /// Called regularly.
+    pub progress: &'a (dyn Fn(&Progress) + Sync),
+}
+
+/// The progress of shrinking.
+#[derive(Clone, Copy, Debug)]
+pub struct Progress {
+    /// The present stage.
+    pub stage: &'static str,
+    /// The remaining faults.
+    pub faults: usize,
+    /// The remaining operations of clients.
+    pub operations: usize,
+    /// How many plans were run.
+    pub runs: u64,
+    /// The time since the start.
+    pub wall: Duration,
+}
+
+impl fmt::Display for Progress {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { stage, faults, operations, runs, wall } = self;
+        let wall = wall.as_secs_f64();
+        write!(
+            formatter,
+            "{wall:5.1} s  {faults:3} faults  {operations:4} operations  {runs:5} runs  {stage}"
+        )
+    }
+}
+
+/// A plan after shrinking.
+#[derive(Clone, Debug)]
+pub struct Shrunk {
+    /// The plan.
+    pub plan: Plan,
+    /// The violation in its run.
+    pub violation: Violation,
+    /// The hash of its run.
+    pub hash: u64,
+    /// The number of events in its run.
+    pub events: u64,
+    /// How many faults the original plan had.
+    pub faults_before: usize,
+    /// How many are left.
+    pub faults: usize,
+    /// How many operations of clients the original plan had.
+    pub operations_before: usize,
+    /// How many are left.
+    pub operations: usize,
+    /// How many plans were run.
+    pub runs: u64,
+    /// The duration.
+    pub wall: Duration,
+    /// Whether nothing more can be removed; otherwise, time ran out.
+    pub finished: bool,
+}
+
+/// A [`Shrunk`] with what came after its release.
+#[derive(Clone, Debug)]
+pub(crate) struct FullShrunk {
+    pub(crate) released: Shrunk,
+    pub(crate) plan: FullPlan,
+    pub(crate) violation: FullViolation,
+}
+
+impl From<Shrunk> for FullShrunk {
+    fn from(released: Shrunk) -> Self {
+        Self { plan: released.plan.clone().into(), violation: released.violation.clone().into(), released }
+    }
+}
+
+/// How many operations the clients of a plan have.
+#[must_use]
+pub fn operations(plan: &Plan) -> usize {
+    plan.clients.iter().map(|client| client.operations.len()).sum()
+}
+
+/// Shrinks a failing plan. `None`: the plan does not fail.
+#[must_use]
+pub fn shrink(plan: &Plan, options: Options<'_>) -> Option<Shrunk> {
+    shrink_full(&plan.clone().into(), options).map(|shrunk| shrunk.released)
+}
+
+/// Like [`shrink`], for a full plan.
+pub(crate) fn shrink_full(plan: &FullPlan, options: Options<'_>) -> Option<FullShrunk> {
+    let start = Instant::now();
+    let outcome = options.level.run_full(plan, true, None);
+    let violation = outcome.violation.clone()?;
+    let mut search = Search::new(plan.clone(), violation.clone(), outcome.released.events, options, start);
+    let mut finished = false;
+    for others in [0, OTHER_SEEDS] {
+        search.others = others;
+        // Terminates, because each round but the last removes something.
+        while !search.over() {
+            if !round(&mut search) {
+                finished = true;
+                break;
+            }
+        }
+    }
+    search.stage = "round numbers";
+    if times::round(&mut search) {
+        times::truncate(&mut search);
+    }
+    let (best, runs, cut) = (search.best, search.runs, search.cut);
+    let outcome = options.level.run_full(&best, true, None);
+    let violation = outcome.violation.unwrap_or(violation);
+    let released = Shrunk {
+        violation: violation.released(),
+        hash: outcome.released.hash,
+        events: outcome.released.events,
+        faults_before: plan.spans().count(),
+        faults: best.spans().count(),
+        operations_before: operations(&plan.base),
+        operations: operations(&best.base),
+        runs: runs + 2,
+        wall: start.elapsed(),
+        finished: finished && !cut,
+        plan: best.base.clone(),
+    };
+    Some(FullShrunk { released, plan: best, violation })
+}
+
+/// Runs all stages once. Returns whether anything was removed.
+fn round(search: &mut Search<'_>) -> bool {
+    let mut changed = false;
+    for (stage, pass) in STAGES {
+        search.stage = stage;
+        changed |= pass(search);
+    }
+    changed
+}
+
+type Pass = fn(&mut Search<'_>) -> bool;
+
+/// The most effective stages come first, because they make all later runs shorter.
+const STAGES: [(&str, Pass); 10] = [
+    ("what comes after the violation", times::truncate),
+    ("faults", reduce::faults),
+    ("actions", reduce::actions),
+    ("clients", reduce::clients),
+    ("operations", reduce::operations),
+    ("masters", machines::masters),
+    ("executors", machines::executors),
+    ("knobs and magnitudes", benign::knobs),
+    ("strength of faults", benign::faults),
+    ("time", times::shorten),
+];
+
+#[cfg(test)]
+mod tests;

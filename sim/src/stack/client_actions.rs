@@ -1,0 +1,113 @@
+//! Sends the requests of client actions through the client library, for both protobuf packages.
+
+use super::{MILLISECOND, SimulatedClient, actions::client_of, executors::output::OUTPUT_LIMIT_BYTES};
+use crate::{
+    common::{
+        outline,
+        wire::{Answer, Request},
+    },
+    oracle::reading::brief,
+    plan::{Action, ActionKind},
+    workloads::actions::ActionRequest,
+};
+use quorate_core::random::Rng;
+use quorate_proto::{
+    v1::{self as pb, client_request::Body as Ask},
+    v2::{self, added_request::Body as Added},
+};
+use std::collections::VecDeque;
+
+/// The rule for outputs counts on one limit for all jobs.
+fn with_output_limit(mut request: Request) -> Request {
+    match &mut request {
+        Request::Released(Ask::ApplyJob(pb::ApplyJobRequest { specification: Some(job), .. })) => {
+            job.output_limit_bytes = OUTPUT_LIMIT_BYTES;
+        }
+        Request::Added(v2::AddedRequest { body: Some(Added::ApplyJob(apply)), .. }) => {
+            apply.definition.get_or_insert_default().output_limit_bytes = OUTPUT_LIMIT_BYTES;
+        }
+        _ => {}
+    }
+    request
+}
+
+impl SimulatedClient {
+    /// The actions of this client, in the order of their times.
+    pub(super) fn own_actions(&self) -> VecDeque<Action> {
+        let mut actions = self.simulation.world().actions.clone();
+        actions.retain(|action| client_of(&action.kind).map(usize::from) == Some(self.place));
+        actions.sort_by_key(|action| action.at_ms);
+        actions.into()
+    }
+
+    /// Carries out the actions up to this time, in milliseconds, unless the faults are over.
+    pub(super) async fn act_until(&mut self, actions: &mut VecDeque<Action>, until_ms: u64) {
+        while let Some(action) = actions.pop_front_if(|action| action.at_ms <= until_ms) {
+            self.simulation.until(action.at_ms * MILLISECOND).await;
+            if self.simulation.world().settling {
+                continue;
+            }
+
+            match action.kind {
+                ActionKind::Tls { step, luck, .. } => self.use_tls(step, &mut Rng::new(luck.into(), 0)).await,
+                ActionKind::BreakStreams { luck, .. } => {
+                    self.break_streams(&mut Rng::new(luck.into(), 0)).await;
+                }
+                ActionKind::Defragment { master, .. } => {
+                    let mut connections = self.connections.clone();
+                    connections.place = usize::from(master);
+                    self.simulation.defragment(&self.client, &connections).await;
+                }
+                kind => self.run_action_requests(ActionRequest::of(&kind)).await,
+            }
+        }
+    }
+
+    /// Makes a request and those that follow from its answer, until the faults are over.
+    async fn run_action_requests(&self, first: ActionRequest) {
+        let mut next = Some(first);
+        while let Some(action_request) = next {
+            if self.simulation.world().settling {
+                return;
+            }
+
+            let answer = self.ask_in_full(with_output_limit(action_request.request.clone())).await;
+            next = answer.and_then(|answer| action_request.next(&answer));
+        }
+    }
+
+    /// Makes a request, and lets the oracles check the answer. `None`: it was refused, or its outcome is unknown.
+    async fn ask_in_full(&self, request: Request) -> Option<Answer> {
+        let (outline, added) = match request {
+            Request::Released(ask) => (pb::ClientRequest { body: Some(ask) }, None),
+            Request::Added(added) => (outline::of_request(&added), Some(added)),
+        };
+        let asked = {
+            let mut world = self.simulation.world();
+            world.event(&self.name, "asks", || brief(&outline));
+            world.history.asks(world.time(), outline.body.clone()?)
+        };
+
+        let full: v2::FullRequest = added.clone().map_or_else(|| outline.clone().into(), Into::into);
+        let ended = self.client.call_full(full).await.map(v2::FullReply::into_parts);
+
+        let mut world = self.simulation.world();
+        let world = &mut *world;
+        world.event(&self.name, "answered", || format!("{}: {ended:?}", brief(&outline)));
+        let (reply, tail) = match ended {
+            Ok(parts) => parts,
+            Err(error) => {
+                world.history.ended(&mut world.ledger, &world.commits, asked, &Err(error));
+                return None;
+            }
+        };
+
+        let body = reply.body.clone().expect("the library hands out no empty reply");
+        world.history.ended(&mut world.ledger, &world.commits, asked, &Ok(body));
+
+        // All masters of this level know tails.
+        let answer = Answer { reply, tail: Some(tail), ..Answer::default() };
+        world.commits.reference.definitions.answered(&mut world.ledger, (&outline, added.as_ref()), &answer);
+        Some(answer)
+    }
+}

@@ -111,6 +111,36 @@ fn the_programs_of_the_runtime_use_only_storage_and_what_they_share() {
     }
 }
 
+/// The folders of `sim/src`, the lowest first. `released` is last, so that no folder uses its re-exports.
+const SIMULATOR_LAYERS: [&str; 14] = [
+    "common",
+    "metrics",
+    "plan",
+    "machines",
+    "oracle",
+    "workloads",
+    "record",
+    "bugs",
+    "world",
+    "stack",
+    "runner",
+    "reports",
+    "cli",
+    "released",
+];
+
+#[test]
+fn a_folder_of_the_simulator_uses_only_lower_ones() {
+    let height = |module: &str| {
+        let layer = SIMULATOR_LAYERS.iter().position(|layer| *layer == module);
+        layer.unwrap_or_else(|| panic!("{module} belongs in one of the folders of sim/src"))
+    };
+
+    for (from, to, text) in imports_within(&graph::read(root(), "sim", Nodes::Modules), "sim/src") {
+        assert!(height(&to) < height(&from), "{text}: see the layers in sim/src/lib.rs");
+    }
+}
+
 /// The graph of a crate with these files, of which `lib.rs` is the root.
 fn graph_of(nodes: Nodes, files: &[(&str, &str)]) -> Graph {
     let files: BTreeMap<&Path, &str> = files.iter().map(|&(path, text)| (Path::new(path), text)).collect();

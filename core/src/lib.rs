@@ -109,6 +109,7 @@ pub mod lead;
 pub mod node;
 pub mod offer;
 mod refuse;
+mod released;
 pub mod state;
 pub mod survivor;
 pub mod tape;

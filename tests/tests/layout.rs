@@ -134,9 +134,9 @@ const BASE_MODULES: [&str; 14] = [
 ];
 
 /// The modules of the core. Each may use only those before it, and the crates below the core.
-const MODULES: [&str; 16] = [
+const MODULES: [&str; 17] = [
     "refuse", "backoff", "calendar", "offer", "command", "codec", "state", "watch", "identity", "lead",
-    "agent", "throttle", "contract", "survivor", "node", "tape",
+    "agent", "throttle", "contract", "survivor", "node", "tape", "released",
 ];
 
 #[test]

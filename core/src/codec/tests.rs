@@ -2,9 +2,11 @@
 
 use super::*;
 use crate::{
-    command::AddedCommand,
-    level::V2_LEVEL,
-    types::{NodeId, StorageId, Timestamp},
+    command::{AddedCommand, Command, Expected, FullCommand, FullProposal, Proposal},
+    level::{FEATURE_LEVEL, FIRST_LEVEL, V2_LEVEL},
+    types::{
+        AttemptId, Epoch, ExecutorId, Incarnation, JobId, LeaseId, NodeId, StorageId, TaskKey, Timestamp,
+    },
 };
 use pb::member_change::Change;
 use proptest::prelude::*;

@@ -1,13 +1,13 @@
 //! Checks requests about alarms.
 
 use super::{
-    Command,
+    LogCommand,
     field::{Checked, above_zero},
 };
 use crate::{limits::MESSAGE_BYTES, refuse::invalid, types::NodeId};
 use quorate_proto::v1 as pb;
 
-pub(super) fn raise(request: &pb::RaiseAlarmRequest) -> Checked<Command> {
+pub(super) fn raise(request: &pb::RaiseAlarmRequest) -> Checked<LogCommand> {
     let Some(alarm) = &request.alarm else {
         return Err(invalid("alarm is missing: there is nothing to raise".to_owned()));
     };
@@ -20,9 +20,9 @@ pub(super) fn raise(request: &pb::RaiseAlarmRequest) -> Checked<Command> {
         return Err(invalid(format!("alarm.message has {size} bytes: {MESSAGE_BYTES} is the limit")));
     }
 
-    Ok(Command::RaiseAlarm { alarm: alarm.clone() })
+    Ok(LogCommand::RaiseAlarm { alarm: alarm.clone() })
 }
 
-pub(super) fn disarm(request: &pb::DisarmAlarmRequest) -> Command {
-    Command::DisarmAlarm { node: (request.node > 0).then_some(NodeId(request.node)) }
+pub(super) fn disarm(request: &pb::DisarmAlarmRequest) -> LogCommand {
+    LogCommand::DisarmAlarm { node: (request.node > 0).then_some(NodeId(request.node)) }
 }

@@ -1,10 +1,11 @@
 //! Checks requests about collections and segments.
 
 use super::{
-    Command,
+    LogCommand,
     field::{Checked, above_zero, at_most, number},
 };
 use crate::{
+    level::{TICKS_LEVEL, TIMESTAMPS_LEVEL},
     limits::{
         CATALOG_NAME_CHARACTERS, CHANNELS, DEMANDS, DESCRIPTION_BYTES, DIMENSION, FIELDS, IDS,
         REPORTED_SEGMENTS, SEGMENT_BYTES, STRING_BYTES,
@@ -17,10 +18,10 @@ use quorate_proto::v1 as pb;
 use std::collections::BTreeSet;
 
 /// A request as it goes into the log. Its id is in the entry's header, and the leader sets the timestamp.
-pub(super) fn command(request: impl Into<Body>) -> Command {
+pub(super) fn command(request: impl Into<Body>) -> LogCommand {
     let mut body = request.into();
     body.id_field_mut().map(Option::take);
-    Command::Catalog { request: Box::new(pb::ClientRequest { body: Some(body) }), at: Timestamp(0) }
+    LogCommand::Catalog { request: Box::new(pb::ClientRequest { body: Some(body) }), at: Timestamp(0) }
 }
 
 pub(super) fn create(request: &pb::CreateCollectionRequest) -> Checked<pb::CreateCollectionRequest> {
@@ -63,7 +64,7 @@ pub(super) fn drop_partition(request: &pb::DropPartitionRequest) -> Checked<pb::
     Ok(request.clone())
 }
 
-pub(super) fn define(request: &pb::DefineRequest) -> Checked<Command> {
+pub(super) fn define(request: &pb::DefineRequest) -> Checked<LogCommand> {
     let timestamp = above_zero("timestamp", request.timestamp)?;
     let definition = match &request.definition {
         Some(Definition::CreateCollection(it)) => Definition::CreateCollection(create(it)?),
@@ -79,7 +80,7 @@ pub(super) fn define(request: &pb::DefineRequest) -> Checked<Command> {
     Ok(command(pb::DefineRequest { request_id: None, timestamp, definition: Some(definition) }))
 }
 
-pub(super) fn seal(request: &pb::SealSegmentsRequest) -> Checked<Command> {
+pub(super) fn seal(request: &pb::SealSegmentsRequest) -> Checked<LogCommand> {
     name("collection", &request.collection)?;
     if !request.partition.is_empty() {
         partition_name("partition", &request.partition)?;
@@ -87,14 +88,14 @@ pub(super) fn seal(request: &pb::SealSegmentsRequest) -> Checked<Command> {
     Ok(command(request.clone()))
 }
 
-pub(super) fn ids(request: &pb::AllocateIdsRequest) -> Checked<Command> {
+pub(super) fn ids(request: &pb::AllocateIdsRequest) -> Checked<LogCommand> {
     if !(1..=IDS).contains(&request.count) {
         return Err(invalid(format!("count is {}: it must be 1 to {IDS}", request.count)));
     }
     Ok(command(*request))
 }
 
-pub(super) fn assign(request: &pb::AssignSegmentsRequest) -> Checked<Command> {
+pub(super) fn assign(request: &pb::AssignSegmentsRequest) -> Checked<LogCommand> {
     let count = request.demands.len();
     if !(1..=DEMANDS).contains(&count) {
         return Err(invalid(format!("demands has {count} items: it must have 1 to {DEMANDS}")));
@@ -102,7 +103,7 @@ pub(super) fn assign(request: &pb::AssignSegmentsRequest) -> Checked<Command> {
     Ok(command(request.clone()))
 }
 
-pub(super) fn report(request: &pb::ReportRowsRequest) -> Checked<Command> {
+pub(super) fn report(request: &pb::ReportRowsRequest) -> Checked<LogCommand> {
     above_zero("collection", request.collection)?;
     at_most("segments", &request.segments, REPORTED_SEGMENTS)?;
     at_most("flushed", &request.flushed, REPORTED_SEGMENTS)?;
@@ -223,4 +224,35 @@ fn typed(field: &pb::Field) -> Checked<()> {
         )));
     }
     Ok(())
+}
+
+/// The feature level that the request of a [`LogCommand::Catalog`] came with.
+pub(crate) const fn level(request: &pb::ClientRequest) -> u32 {
+    match request.body {
+        Some(
+            Body::Define(_)
+            | Body::RegisterParticipant(_)
+            | Body::RemoveParticipant(_)
+            | Body::Tick(_)
+            | Body::ReportStatistics(_)
+            | Body::CreateTenant(_)
+            | Body::DropTenant(_)
+            | Body::Configure(_),
+        ) => TICKS_LEVEL,
+        _ => TIMESTAMPS_LEVEL,
+    }
+}
+
+/// Whether a request may make the state larger; see [`LogCommand::grows`].
+pub(super) fn grows(request: &pb::ClientRequest) -> bool {
+    match &request.body {
+        Some(Body::CreateCollection(_) | Body::CreatePartition(_) | Body::CreateTenant(_)) => true,
+        Some(Body::Configure(request)) => !request.set.is_empty(),
+        Some(Body::ReportStatistics(request)) => !request.indexes.is_empty(),
+        Some(Body::Define(request)) => matches!(
+            request.definition,
+            Some(Definition::CreateCollection(_) | Definition::CreatePartition(_))
+        ),
+        _ => false,
+    }
 }

@@ -1,7 +1,7 @@
 //! The keys of the shared configuration, and the checks of requests that change it.
 
 use super::{
-    Command,
+    LogCommand,
     catalog::command,
     field::{Checked, at_most},
 };
@@ -53,7 +53,7 @@ pub(crate) fn prefixes(field: &str, texts: &[String]) -> Checked<Vec<String>> {
     texts.iter().map(|text| path(field, text)).collect()
 }
 
-pub(super) fn configure(request: &pb::ConfigureRequest) -> Checked<Command> {
+pub(super) fn configure(request: &pb::ConfigureRequest) -> Checked<LogCommand> {
     let source = request.source;
     if pb::SettingSource::try_from(source).is_err() {
         return Err(invalid(format!(

@@ -1,7 +1,7 @@
 //! Checks what JobMasters and job workers ask for, as far as that needs no state.
 
 use super::{
-    Command,
+    LogCommand,
     field::{Checked, above_zero, at_most, require, value},
     jobs,
     options::{is_relative_path, name, resources, selectors},
@@ -12,7 +12,7 @@ use prost::Message;
 use quorate_proto::v1 as pb;
 
 /// The command for a request; `None` if the request only reads.
-pub(super) fn command(request: &pb::EngineRequest) -> Checked<Option<Command>> {
+pub(super) fn command(request: &pb::EngineRequest) -> Checked<Option<LogCommand>> {
     let mut request = request.clone();
     match &mut request.call {
         Some(Call::Query(_) | Call::GarbageAfter(_)) => return Ok(None),

@@ -1,14 +1,15 @@
 //! Checks the changes of applied jobs, of projects and of job types, as far as that needs no state.
 
 use super::{
-    Command, applied_specification,
+    LogCommand, applied_specification,
     field::{Checked, job_id, pairs, require},
     options::{amounts, name, priority},
     specification::check_argv,
 };
 use crate::{
-    level::{EXTENDED_LEVEL, JOBS_LEVEL, PREEMPTION_LEVEL},
+    level::{DEDICATED_LEVEL, EXTENDED_LEVEL, FIRST_LEVEL, JOBS_LEVEL, PREEMPTION_LEVEL},
     limits::{ARGUMENT_BYTES, PATH_BYTES},
+    offer,
 };
 use pb::{
     change_registry_request::Change, client_request::Body, engine_change::Change as Engine,
@@ -17,8 +18,8 @@ use pb::{
 use prost::Message;
 use quorate_proto::v1 as pb;
 
-pub(super) fn command(request: impl Into<Body>) -> Command {
-    Command::Jobs { request: Box::new(pb::ClientRequest { body: Some(request.into()) }) }
+pub(super) fn command(request: impl Into<Body>) -> LogCommand {
+    LogCommand::Jobs { request: Box::new(pb::ClientRequest { body: Some(request.into()) }) }
 }
 
 /// The feature level that a request needs.
@@ -35,7 +36,12 @@ pub(crate) const fn level(request: &pb::ClientRequest) -> u32 {
     }
 }
 
-/// Whether a request may make the state larger; see [`Command::takes_room`].
+/// The feature level that the registration of an executor needs.
+pub(crate) const fn registration_level(request: &pb::RegisterExecutorRequest) -> u32 {
+    if offer::is_dedicated(request.labels.as_slice()) { DEDICATED_LEVEL } else { FIRST_LEVEL }
+}
+
+/// Whether a request may make the state larger; see [`LogCommand::grows`].
 pub(super) fn grows(request: &pb::ClientRequest) -> bool {
     match &request.body {
         Some(Body::ApplyJob(_) | Body::RunJob(_)) => true,
@@ -47,7 +53,7 @@ pub(super) fn grows(request: &pb::ClientRequest) -> bool {
     }
 }
 
-pub(super) fn apply(request: &pb::ApplyJobRequest) -> Checked<Command> {
+pub(super) fn apply(request: &pb::ApplyJobRequest) -> Checked<LogCommand> {
     let specification = Some(applied_specification(&request.id, request.specification.as_ref())?);
     Ok(command(pb::ApplyJobRequest {
         request_id: None,
@@ -57,7 +63,7 @@ pub(super) fn apply(request: &pb::ApplyJobRequest) -> Checked<Command> {
     }))
 }
 
-pub(super) fn control(request: &pb::ControlJobRequest) -> Checked<Command> {
+pub(super) fn control(request: &pb::ControlJobRequest) -> Checked<LogCommand> {
     job_id(&request.id)?;
     let right = "it must be 1 (pause), 2 (resume), 3 (roll back), 4 (run) or 5 (restart)";
     require(
@@ -67,7 +73,7 @@ pub(super) fn control(request: &pb::ControlJobRequest) -> Checked<Command> {
     Ok(command(pb::ControlJobRequest { request_id: None, ..request.clone() }))
 }
 
-pub(super) fn run(request: &pb::RunJobRequest) -> Checked<Command> {
+pub(super) fn run(request: &pb::RunJobRequest) -> Checked<LogCommand> {
     job_id(&request.id)?;
     let parameters = pairs("parameters", &request.parameters)?;
 
@@ -79,7 +85,7 @@ pub(super) fn run(request: &pb::RunJobRequest) -> Checked<Command> {
     Ok(command(pb::RunJobRequest { request_id: None, id: request.id.clone(), parameters }))
 }
 
-pub(super) fn registry(request: &pb::ChangeRegistryRequest) -> Checked<Command> {
+pub(super) fn registry(request: &pb::ChangeRegistryRequest) -> Checked<LogCommand> {
     let mut change = request.change.clone();
     match &mut change {
         None => require(false, "change is missing: there is nothing asked"),

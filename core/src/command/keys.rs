@@ -1,7 +1,7 @@
 //! Checks the calls of etcd's API, as far as that needs no state.
 
 use super::{
-    Command,
+    LogCommand,
     field::{Checked, at_most},
 };
 use crate::{
@@ -27,17 +27,17 @@ use quorate_proto::{
 };
 
 /// The command for a call; `None` if it only reads.
-pub(super) fn command(request: &pb::KeysRequest) -> Checked<Option<Command>> {
+pub(super) fn command(request: &pb::KeysRequest) -> Checked<Option<LogCommand>> {
     let writes = !request.only_reads();
     check(request, writes)?;
-    Ok(writes.then(|| Command::Keys { request: Box::new(request.clone()), once: false }))
+    Ok(writes.then(|| LogCommand::Keys { request: Box::new(request.clone()), once: false }))
 }
 
 /// The command for a call with a request id.
-pub(super) fn once(request: &pb::ChangeKeysRequest) -> Checked<Command> {
+pub(super) fn once(request: &pb::ChangeKeysRequest) -> Checked<LogCommand> {
     let request = request.change.clone().unwrap_or_default();
     check(&request, true)?;
-    Ok(Command::Keys { request: Box::new(request), once: true })
+    Ok(LogCommand::Keys { request: Box::new(request), once: true })
 }
 
 /// The feature level that a call came with.

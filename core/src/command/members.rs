@@ -1,7 +1,7 @@
 //! Checks requests that change the members.
 
 use super::{
-    Command,
+    LogCommand,
     field::{Checked, above_zero, address},
 };
 use crate::{
@@ -13,7 +13,7 @@ use quorate_proto::v1 as pb;
 use std::collections::BTreeSet;
 
 /// Checks a change of the members. A request may name each node only once.
-pub(super) fn change(request: &pb::ChangeMembersRequest) -> Checked<Command> {
+pub(super) fn change(request: &pb::ChangeMembersRequest) -> Checked<LogCommand> {
     let count = request.changes.len();
     if count == 0 || count > MEMBER_CHANGES {
         return Err(invalid(format!("changes has {count} of them: it must have 1 to {MEMBER_CHANGES}")));
@@ -36,7 +36,7 @@ pub(super) fn change(request: &pb::ChangeMembersRequest) -> Checked<Command> {
         }
     }
 
-    Ok(Command::ChangeMembers { changes: request.changes.clone() })
+    Ok(LogCommand::ChangeMembers { changes: request.changes.clone() })
 }
 
 /// Checks a member's priority, and returns the member's id.

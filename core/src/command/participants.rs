@@ -1,7 +1,7 @@
 //! Checks requests about the processes and the tenants of a vector database.
 
 use super::{
-    Command,
+    LogCommand,
     catalog::{command, name},
     field::{Checked, address, at_most, number, require},
 };
@@ -14,7 +14,7 @@ use crate::{
 };
 use quorate_proto::{v1 as pb, v2};
 
-pub(super) fn register(request: &pb::RegisterParticipantRequest) -> Checked<Command> {
+pub(super) fn register(request: &pb::RegisterParticipantRequest) -> Checked<LogCommand> {
     let ttl_ms = registration(request)?;
     Ok(command(pb::RegisterParticipantRequest { ttl_ms, ..request.clone() }))
 }
@@ -86,7 +86,7 @@ pub(super) fn configure_ticks(request: &v2::ConfigureTicksRequest) -> Checked<v2
     Ok(*request)
 }
 
-pub(super) fn statistics(request: &pb::ReportStatisticsRequest) -> Checked<Command> {
+pub(super) fn statistics(request: &pb::ReportStatisticsRequest) -> Checked<LogCommand> {
     at_most("segments", &request.segments, REPORTED_SEGMENTS)?;
     at_most("indexes", &request.indexes, INDEXES)?;
 
@@ -99,7 +99,7 @@ pub(super) fn statistics(request: &pb::ReportStatisticsRequest) -> Checked<Comma
     Ok(command(request))
 }
 
-pub(super) fn create_tenant(request: &pb::CreateTenantRequest) -> Checked<Command> {
+pub(super) fn create_tenant(request: &pb::CreateTenantRequest) -> Checked<LogCommand> {
     name("name", &request.name)?;
     channels("insert_channels", &request.insert_channels, CHANNELS.0 as usize)?;
     if !request.query_channel.is_empty() {
@@ -108,7 +108,7 @@ pub(super) fn create_tenant(request: &pb::CreateTenantRequest) -> Checked<Comman
     Ok(command(request.clone()))
 }
 
-pub(super) fn drop_tenant(request: &pb::DropTenantRequest) -> Checked<Command> {
+pub(super) fn drop_tenant(request: &pb::DropTenantRequest) -> Checked<LogCommand> {
     name("name", &request.name)?;
     Ok(command(request.clone()))
 }

@@ -2,7 +2,7 @@
 //! a password.
 
 use super::{
-    Command,
+    LogCommand,
     field::{Checked, above_zero, at_most, number, require},
     is_relative_path,
 };
@@ -21,11 +21,11 @@ use std::collections::BTreeSet;
 
 const MYSQL_PORT: u32 = 3306;
 
-pub(crate) fn command(request: impl Into<Body>) -> Command {
-    Command::Sources { request: Box::new(pb::ClientRequest { body: Some(request.into()) }) }
+pub(crate) fn command(request: impl Into<Body>) -> LogCommand {
+    LogCommand::Sources { request: Box::new(pb::ClientRequest { body: Some(request.into()) }) }
 }
 
-/// Whether a request may make the state larger; see [`Command::takes_room`].
+/// Whether a request may make the state larger; see [`LogCommand::grows`].
 pub(super) const fn grows(request: &pb::ClientRequest) -> bool {
     let Some(Body::ChangeSources(request)) = &request.body else { return false };
     matches!(request.change, Some(Change::Create(_) | Change::StartTask(_) | Change::UpdateTask(_)))
@@ -49,7 +49,7 @@ pub(crate) const fn level(request: &pb::ClientRequest) -> u32 {
     SOURCES_LEVEL
 }
 
-pub(super) fn change(request: &pb::ChangeSourcesRequest) -> Checked<Command> {
+pub(super) fn change(request: &pb::ChangeSourcesRequest) -> Checked<LogCommand> {
     let mut change = request.change.clone();
     match &mut change {
         None => require(false, "change is missing: there is nothing asked"),
@@ -186,7 +186,7 @@ fn control(request: &pb::ControlTask) -> Checked<()> {
     if is_narrowed && request.task.is_empty() { Ok(()) } else { name("task", &request.task) }
 }
 
-pub(crate) fn register(request: &pb::RegisterWorkerRequest) -> Checked<Command> {
+pub(crate) fn register(request: &pb::RegisterWorkerRequest) -> Checked<LogCommand> {
     name("name", &request.name).and(text("address", &request.address))?;
     above_zero("incarnation", request.incarnation)?;
 
@@ -196,7 +196,7 @@ pub(crate) fn register(request: &pb::RegisterWorkerRequest) -> Checked<Command> 
     Ok(command(pb::RegisterWorkerRequest { ttl_ms, relay_ttl_ms, ..request.clone() }))
 }
 
-pub(super) fn leave(request: &pb::LeaveWorkerRequest) -> Checked<Command> {
+pub(super) fn leave(request: &pb::LeaveWorkerRequest) -> Checked<LogCommand> {
     name("name", &request.name).map(|()| command(request.clone()))
 }
 

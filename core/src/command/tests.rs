@@ -1,7 +1,7 @@
 //! What requests may hold, and how all others are refused.
 
 use super::*;
-use crate::limits;
+use crate::{config::LeaseTimes, limits};
 use pb::{JobType, RefusalCode, client_request::Body};
 
 const ID: Option<pb::RequestId> = Some(pb::RequestId { session: 1, sequence: 2, lowest_open: 1 });

@@ -1,7 +1,7 @@
 //! Checks the changes of users and roles, as far as that needs no state.
 
 use super::{
-    Command,
+    LogCommand,
     field::{Checked, require},
 };
 use crate::{
@@ -14,7 +14,7 @@ use quorate_proto::{
     v1 as pb,
 };
 
-pub(super) fn change(request: &pb::ChangeUsersRequest) -> Checked<Command> {
+pub(super) fn change(request: &pb::ChangeUsersRequest) -> Checked<LogCommand> {
     let change = request
         .change
         .clone()
@@ -39,7 +39,7 @@ pub(super) fn change(request: &pb::ChangeUsersRequest) -> Checked<Command> {
         Change::AuditKeys(_) => Ok(()),
     }?;
 
-    Ok(Command::Users { change: Box::new(change) })
+    Ok(LogCommand::Users { change: Box::new(change) })
 }
 
 /// Whether the hash of a password has the form of bcrypt's: `$2a$`, the cost, `$`, and 53 characters.

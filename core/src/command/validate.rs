@@ -1,7 +1,7 @@
 //! Checks the requests of feature levels 1 and 2: request ids, keys, executors, and the bound on the level.
 
 use super::{
-    Command, Expected, RequestId,
+    Expected, LogCommand, RequestId,
     field::{Checked, above_zero, address, at_most, number, pairs, value},
     options,
 };
@@ -22,13 +22,13 @@ use pb::compare_and_set_request::Expected as WireExpected;
 use quorate_proto::v1 as pb;
 use std::collections::BTreeSet;
 
-pub(super) fn level(most: u32) -> Checked<Command> {
+pub(super) fn level(most: u32) -> Checked<LogCommand> {
     if most > FEATURE_LEVEL {
         return Err(invalid(format!(
             "most is {most}: this master's program knows the levels {FIRST_LEVEL} to {FEATURE_LEVEL}; 0 lets the level rise"
         )));
     }
-    Ok(Command::HoldLevel { most })
+    Ok(LogCommand::HoldLevel { most })
 }
 
 pub(super) fn request_id(id: Option<&pb::RequestId>) -> Checked<RequestId> {
@@ -55,7 +55,7 @@ pub(super) fn request_id(id: Option<&pb::RequestId>) -> Checked<RequestId> {
     Ok(RequestId { session: SessionId(session), sequence, lowest_open })
 }
 
-pub(super) fn compare_and_set(request: &pb::CompareAndSetRequest) -> Checked<Command> {
+pub(super) fn compare_and_set(request: &pb::CompareAndSetRequest) -> Checked<LogCommand> {
     let expected = match &request.expected {
         Some(WireExpected::Absent(true)) => Expected::Absent,
         Some(WireExpected::Absent(false)) | None => {
@@ -71,10 +71,10 @@ pub(super) fn compare_and_set(request: &pb::CompareAndSetRequest) -> Checked<Com
 
     let key = own_key(&request.key)?;
     let value = value("new_value", &request.new_value)?;
-    Ok(Command::CompareAndSet { key, expected, value })
+    Ok(LogCommand::CompareAndSet { key, expected, value })
 }
 
-pub(super) fn register(request: &pb::RegisterExecutorRequest, lease: &LeaseTimes) -> Checked<Command> {
+pub(super) fn register(request: &pb::RegisterExecutorRequest, lease: &LeaseTimes) -> Checked<LogCommand> {
     let characters = request.name.chars().count();
     if characters == 0 || characters > EXECUTOR_NAME_CHARACTERS {
         let message =
@@ -91,7 +91,7 @@ pub(super) fn register(request: &pb::RegisterExecutorRequest, lease: &LeaseTimes
     let labels = labels(&request.labels)?;
     let request = pb::RegisterExecutorRequest { request_id: None, labels, ..request.clone() };
 
-    Ok(Command::RegisterExecutor {
+    Ok(LogCommand::RegisterExecutor {
         request,
         ttl_ms: milliseconds(lease.ttl),
         grace_ms: milliseconds(lease.grace),
@@ -111,7 +111,7 @@ fn labels(given: &[pb::Pair]) -> Checked<Vec<pb::Pair>> {
     Ok(labels)
 }
 
-pub(super) fn drain(request: &pb::DrainExecutorRequest) -> Checked<Command> {
+pub(super) fn drain(request: &pb::DrainExecutorRequest) -> Checked<LogCommand> {
     let executor = ExecutorId(above_zero("executor", request.executor)?);
     let drain = pb::ExecutorDrain::try_from(request.drain).map_err(|_| {
         let message = "it must be 0 (takes tasks), 1 (closed), 2 (moving) or 3 (leaving)";
@@ -120,7 +120,7 @@ pub(super) fn drain(request: &pb::DrainExecutorRequest) -> Checked<Command> {
 
     let (most, default) = DRAIN_DEADLINE_MS;
     let deadline_ms = number("deadline_ms", request.deadline_ms, 1, most, default)?;
-    Ok(Command::DrainExecutor { executor, drain, deadline_ms })
+    Ok(LogCommand::DrainExecutor { executor, drain, deadline_ms })
 }
 
 /// A key that clients may write: none of Quorate's own records.

@@ -3,7 +3,7 @@
 //! changes nothing.
 
 use crate::{
-    command::Command,
+    command::LogCommand,
     limits,
     mark::{self, CoverageMark},
     state::State,
@@ -143,7 +143,7 @@ impl Dispatch {
     }
 
     /// Handles the answer to a call. Returns a command if the executor has refused the attempt for good.
-    pub(crate) fn done(&mut self, key: CallKey, reply: Option<&pb::ExecutorCallReply>) -> Option<Command> {
+    pub(crate) fn done(&mut self, key: CallKey, reply: Option<&pb::ExecutorCallReply>) -> Option<LogCommand> {
         let Some((step, attempt, executor)) = self.open.remove(&key) else {
             mark::hit(CoverageMark::CallOfEarlierReign);
             return None;
@@ -160,7 +160,7 @@ impl Dispatch {
                 if refusal.code() == pb::RefusalCode::Stale && step != Step::Stop =>
             {
                 mark::hit(CoverageMark::CallRefusedForGood);
-                Some(Command::AttemptRefused { executor, attempt })
+                Some(LogCommand::AttemptRefused { executor, attempt })
             }
             executor_call_reply::Body::Refusal(_) => {
                 mark::hit(CoverageMark::CallRefused);

@@ -16,11 +16,10 @@ pub mod lease;
 mod ticks;
 pub mod timestamps;
 
-// `Errand` is its former name.
-pub use crate::command::{ProposalKind, ProposalKind as Errand};
+pub use crate::released::lead::{ProposalKind, ProposalKind as Errand};
 
 use crate::{
-    command::{AddedCommand, Command, FullCommand, FullKind},
+    command::{LogCommand, Purpose},
     config::Config,
     fingerprint::Fingerprint,
     level::{EARLY_RENEWALS_LEVEL, KEYS_LEVEL, TIMESTAMPS_LEVEL, V2_LEVEL},
@@ -55,7 +54,7 @@ pub struct LeaderState {
     pub(crate) early_renewals: EarlyRenewals,
     dispatch: Dispatch,
     /// Proposals of this leader that are not applied yet, by their purpose. One for each purpose at a time.
-    proposed: BTreeMap<FullKind, Index>,
+    proposed: BTreeMap<Purpose, Index>,
     /// Nothing is proposed before this time, because too much was uncommitted.
     resume_at: Time,
     heartbeat: Duration,
@@ -182,7 +181,7 @@ impl LeaderState {
 
     /// Whether this leader can still write renewals that it acknowledges now: no downgrade is pending.
     pub(crate) fn allows_early_renewals(&self, state: &State) -> bool {
-        self.active && state.write_level() >= EARLY_RENEWALS_LEVEL && self.is_free(ProposalKind::Level)
+        self.active && state.write_level() >= EARLY_RENEWALS_LEVEL && self.can_propose(Purpose::Level)
     }
 
     /// Follows an applied entry: tracks the leases, and queues the calls for the tasks and jobs, that it has touched.
@@ -242,21 +241,8 @@ impl LeaderState {
         self.leases.end_proposed(&[lease]);
     }
 
-    /// The released commands that are due, each with its purpose. The caller reports with [`proposed`](Self::proposed) which ones
-    /// were accepted.
-    #[must_use]
-    pub fn due(&mut self, now: Time, state: &State) -> Vec<(ProposalKind, Command)> {
-        let mut released = Vec::new();
-        for due in self.due_full(now, state) {
-            if let (FullKind::Released(kind), FullCommand::Released(command)) = due {
-                released.push((kind, command));
-            }
-        }
-        released
-    }
-
-    /// Like [`due`](Self::due), with all commands.
-    pub(crate) fn due_full(&mut self, now: Time, state: &State) -> Vec<(FullKind, FullCommand)> {
+    /// The commands that are due. The caller reports the accepted ones with `note_proposed`.
+    pub(crate) fn due_commands(&mut self, now: Time, state: &State) -> Vec<(Purpose, LogCommand)> {
         let mut due = Vec::new();
         if !self.is_ready(now) {
             return due;
@@ -267,31 +253,31 @@ impl LeaderState {
         let mut timers = Timers { time, wall_ms: self.wall_ms, is_free: &is_free, due: &mut due };
 
         mark::hit_when(
-            || !self.is_free(ProposalKind::Expire) && self.leases.next_end().is_some_and(|end| end <= now),
+            || !self.can_propose(Purpose::Expire) && self.leases.next_end().is_some_and(|end| end <= now),
             CoverageMark::ExpiryWaits,
         );
-        timers.poll(ProposalKind::Expire, || {
+        timers.poll(Purpose::Expire, || {
             let leases = self.expired_leases(now, state);
             mark::hit_if(leases.len() > 1, CoverageMark::ExpirySeveral);
-            (!leases.is_empty()).then_some(Command::ExpireLeases { leases })
+            (!leases.is_empty()).then_some(LogCommand::ExpireLeases { leases })
         });
         state.poll_timers(&mut timers);
 
         // The proposals below need no deadline of their own: a heartbeat later is soon enough.
         if state.write_level() >= KEYS_LEVEL {
-            timers.poll(ProposalKind::ExpireKeys, || {
+            timers.poll(Purpose::ExpireKeys, || {
                 let is_due = self.early_renewals.are_proposed() && self.keys.is_expiry_due(time, state);
                 if is_due {
                     self.early_renewals.last_expiry = time;
                 }
-                is_due.then_some(Command::ExpireKeyLeases)
+                is_due.then_some(LogCommand::ExpireKeyLeases)
             });
-            timers.poll(ProposalKind::CompactKeys, || {
-                self.keys.compaction_due(time, state).map(|revision| Command::CompactKeys { revision })
+            timers.poll(Purpose::CompactKeys, || {
+                self.keys.compaction_due(time, state).map(|revision| LogCommand::CompactKeys { revision })
             });
         }
-        let others = [self.timestamps_due(state), self.members_due(state), self.level_due(state)];
-        due.extend(others.into_iter().flatten().map(|(kind, command)| (kind.into(), command.into())));
+        let others = [self.timestamp_bound_due(state), self.members_due(state), self.level_due(state)];
+        due.extend(others.into_iter().flatten());
 
         due.sort_by_key(|(kind, _)| kind.rank());
         due
@@ -316,8 +302,8 @@ impl LeaderState {
 
     /// A higher bound for timestamps, if one is due.
     #[must_use]
-    pub fn timestamps_due(&self, state: &State) -> Option<(ProposalKind, Command)> {
-        if state.write_level() < TIMESTAMPS_LEVEL || !self.is_free(ProposalKind::Timestamps) {
+    pub(crate) fn timestamp_bound_due(&self, state: &State) -> Option<(Purpose, LogCommand)> {
+        if state.write_level() < TIMESTAMPS_LEVEL || !self.can_propose(Purpose::Timestamps) {
             return None;
         }
 
@@ -329,25 +315,25 @@ impl LeaderState {
 
         let wanted = self.timestamps.due(self.wall_ms, state.timestamp_bound());
         let until_ms = wanted.or(has_gone_back.then_some(bound_ms + 1))?;
-        Some((ProposalKind::Timestamps, Command::RaiseTimestampBound { until_ms }))
+        Some((Purpose::Timestamps, LogCommand::RaiseTimestampBound { until_ms }))
     }
 
     /// The change of the members that is due, if there is one.
-    fn members_due(&self, state: &State) -> Option<(ProposalKind, Command)> {
+    fn members_due(&self, state: &State) -> Option<(Purpose, LogCommand)> {
         let due = match state.members() {
             None if !self.founders.is_empty() => {
-                (ProposalKind::Found, Command::FoundMembers { members: self.founders.clone() })
+                (Purpose::Found, LogCommand::FoundMembers { members: self.founders.clone() })
             }
             Some(members) if members.membership().leaves_itself() => {
-                (ProposalKind::LeaveJoint, Command::LeaveJoint)
+                (Purpose::LeaveJoint, LogCommand::LeaveJoint)
             }
             None | Some(_) => return None,
         };
-        self.is_free(due.0).then_some(due)
+        self.can_propose(due.0).then_some(due)
     }
 
     /// The level rises as far as all members' programs and the operator allow, and is lowered only by the operator.
-    fn level_due(&self, state: &State) -> Option<(ProposalKind, Command)> {
+    fn level_due(&self, state: &State) -> Option<(Purpose, LogCommand)> {
         let level = state.feature_level();
         let most = state.level_record().most;
         let most = if most == 0 { u32::MAX } else { most };
@@ -367,8 +353,8 @@ impl LeaderState {
             CoverageMark::LevelWaits,
         );
 
-        (target != level && self.is_free(ProposalKind::Level))
-            .then_some((ProposalKind::Level, Command::SetLevel { level: target }))
+        (target != level && self.can_propose(Purpose::Level))
+            .then_some((Purpose::Level, LogCommand::SetLevel { level: target }))
     }
 
     /// Whether this leader proposes what is due: it has applied all entries before its own, and its last proposal was accepted.
@@ -379,28 +365,23 @@ impl LeaderState {
 
     /// Whether no proposal of this kind is in flight.
     #[must_use]
-    pub fn is_free(&self, kind: ProposalKind) -> bool {
-        !self.proposed.contains_key(&kind.into())
+    pub(crate) fn can_propose(&self, kind: Purpose) -> bool {
+        !self.proposed.contains_key(&kind)
     }
 
-    /// Notes that Raft has accepted a proposal of this leader. Returns an event for each missed lease that the proposal ends.
-    pub fn proposed(&mut self, kind: ProposalKind, command: &Command, index: Index) -> Vec<TraceEvent> {
-        self.proposed_full(kind.into(), Some(command), index)
-    }
-
-    /// Like [`proposed`](Self::proposed), for any proposal. `released`: its command, unless that is an added one.
-    pub(crate) fn proposed_full(
+    /// Notes that Raft has accepted a proposal. Returns an event for each missed lease that it ends.
+    pub(crate) fn note_proposed(
         &mut self,
-        kind: FullKind,
-        released: Option<&Command>,
+        kind: Purpose,
+        command: &LogCommand,
         index: Index,
     ) -> Vec<TraceEvent> {
         self.proposed.insert(kind, index);
-        if kind == ProposalKind::Timestamps.into() {
+        if kind == Purpose::Timestamps {
             self.timestamps.proposed();
         }
 
-        let Some(Command::ExpireLeases { leases }) = released else { return Vec::new() };
+        let LogCommand::ExpireLeases { leases } = command else { return Vec::new() };
         self.leases.end_proposed(leases);
         // A client that vanished is not worth an event.
         let missed = leases.iter().filter(|&&lease| !self.leases.is_session(lease));
@@ -415,17 +396,21 @@ impl LeaderState {
 
     /// The command for an executor's reports that are worth an entry, unless an earlier such command is in flight.
     #[must_use]
-    pub fn report(&self, state: &State, request: &pb::HeartbeatRequest) -> Option<(ProposalKind, Command)> {
+    pub(crate) fn attempt_reports(
+        &self,
+        state: &State,
+        request: &pb::HeartbeatRequest,
+    ) -> Option<(Purpose, LogCommand)> {
         let executor = ExecutorId(request.executor);
-        let kind = ProposalKind::Report(executor);
-        if !self.is_free(kind) {
+        let kind = Purpose::Report(executor);
+        if !self.can_propose(kind) {
             mark::hit(CoverageMark::ReportWaits);
             return None;
         }
 
         let reports = state.news(executor, &request.reports);
         let incarnation = Incarnation(request.incarnation);
-        (!reports.is_empty()).then_some((kind, Command::ReportAttempts { executor, incarnation, reports }))
+        (!reports.is_empty()).then_some((kind, LogCommand::ReportAttempts { executor, incarnation, reports }))
     }
 
     /// The command that records the level which an executor has named, unless the state has it or such a command is in flight.
@@ -434,13 +419,13 @@ impl LeaderState {
         state: &State,
         (executor, incarnation): (ExecutorId, Incarnation),
         level: u32,
-    ) -> Option<(FullKind, AddedCommand)> {
-        let kind = FullKind::ExecutorLevel(executor);
+    ) -> Option<(Purpose, LogCommand)> {
+        let kind = Purpose::ExecutorLevel(executor);
         let is_news = state.write_level() >= V2_LEVEL
             && (state.executor_level(executor) != Some(level) || state.is_cut_off(executor));
 
-        (is_news && !self.proposed.contains_key(&kind))
-            .then_some((kind, AddedCommand::KnowExecutor { executor, incarnation, level }))
+        (is_news && self.can_propose(kind))
+            .then_some((kind, LogCommand::KnowExecutor { executor, incarnation, level }))
     }
 
     /// The command for an executor's news about images, unless such a command is in flight.
@@ -449,20 +434,19 @@ impl LeaderState {
         state: &State,
         executor: ExecutorId,
         reports: &[v2::ImageReport],
-    ) -> Option<(FullKind, AddedCommand)> {
-        let kind = FullKind::Images(executor);
+    ) -> Option<(Purpose, LogCommand)> {
+        let kind = Purpose::Images(executor);
         let reports = state.image_news(executor, reports);
 
-        let is_due =
-            !reports.is_empty() && state.write_level() >= V2_LEVEL && !self.proposed.contains_key(&kind);
-        is_due.then_some((kind, AddedCommand::ReportImages { executor, reports }))
+        let is_due = !reports.is_empty() && state.write_level() >= V2_LEVEL && self.can_propose(kind);
+        is_due.then_some((kind, LogCommand::ReportImages { executor, reports }))
     }
 
     /// The command that puts the ticks of heartbeats into their feeds, if they have grown enough and none is in flight.
-    pub(crate) fn ticks_due(&self, state: &State, proxies: u64) -> Option<(FullKind, AddedCommand)> {
-        let kind = FullKind::PublishTicks;
-        let is_due = state.catalog().is_tick_due(proxies) && !self.proposed.contains_key(&kind);
-        is_due.then(|| (kind, AddedCommand::publish_ticks(proxies, self.ticks.of_channels(state))))
+    pub(crate) fn ticks_due(&self, state: &State, proxies: u64) -> Option<(Purpose, LogCommand)> {
+        let kind = Purpose::PublishTicks;
+        let is_due = state.catalog().is_tick_due(proxies) && self.can_propose(kind);
+        is_due.then(|| (kind, LogCommand::PublishTicks { proxies, writers: self.ticks.of_channels(state) }))
     }
 
     /// When the leader must act even if no input arrives.
@@ -472,7 +456,7 @@ impl LeaderState {
             return Time::FAR;
         }
 
-        let lease = if self.is_free(ProposalKind::Expire) { self.leases.next_end() } else { None };
+        let lease = if self.can_propose(Purpose::Expire) { self.leases.next_end() } else { None };
         let by_time =
             state.next_deadline(&|kind| !self.proposed.contains_key(&kind)).map(|time| self.clock.when(time));
         [lease, by_time].into_iter().flatten().min().map_or(Time::FAR, |at| at.max(self.resume_at))
@@ -484,7 +468,11 @@ impl LeaderState {
     }
 
     /// A call has ended. Returns a command if the executor refused for good.
-    pub fn call_done(&mut self, key: CallKey, reply: Option<&pb::ExecutorCallReply>) -> Option<Command> {
+    pub(crate) fn finish_call(
+        &mut self,
+        key: CallKey,
+        reply: Option<&pb::ExecutorCallReply>,
+    ) -> Option<LogCommand> {
         self.dispatch.done(key, reply)
     }
 

@@ -6,7 +6,7 @@ use super::{
     ticket::Ticket, waiting::Requester,
 };
 use crate::{
-    command::AddedCommand,
+    command::LogCommand,
     contract::{FullOutput, Lane},
     lead::LeaderState,
     level::V2_LEVEL,
@@ -35,7 +35,7 @@ impl Node {
         request: v2::AddedRequest,
     ) -> Result<(), Refused> {
         check_size(request.encoded_len(), REQUEST_BYTES)?;
-        let command = AddedCommand::from_request(&request)?;
+        let command = LogCommand::from_v2(&request)?;
 
         // Below the level, the heartbeat of a participant is a change.
         let is_change = command.is_some() || matches!(request.body, Some(Body::ParticipantHeartbeat(_)));
@@ -57,7 +57,7 @@ impl Node {
             return Err(self.unavailable("this node has just been elected").into());
         }
         let request = request_id.map(|id| Ticket::of_added(id, request));
-        self.change_if_allowed(requester, Unproposed { caller, request, command: command.into() })
+        self.change_if_allowed(requester, Unproposed { caller, request, command })
     }
 
     /// Whether a request stays one of `quorate.v2` here. A follower leaves that to a leader that can tell, because its own state

@@ -3,7 +3,7 @@
 use super::{Divergence, Node, ticks};
 use crate::{
     codec,
-    command::Command,
+    command::LogCommand,
     contract::{Entry, FullOutput, Output, StopReason},
     level::V2_LEVEL,
     limits,
@@ -76,32 +76,30 @@ impl Node {
             return;
         }
 
-        let proposal = match codec::decode_full(&entry.data, self.config.level) {
+        let proposal = match codec::decode_proposal(&entry.data, self.config.level) {
             Ok(proposal) => proposal,
             Err(error) => {
                 self.stop(StopReason::UnknownEntry { index, message: error.to_string() });
                 return;
             }
         };
-        let released = proposal.command.released();
-        if released.is_some_and(|command| self.is_too_old(command.bare()) || self.fetches_for(command)) {
+        let command = &proposal.command;
+        if self.is_too_old(command) || self.fetches_for(command) {
             return;
         }
 
         // Applying consumes the proposal and may change the alarms, so what is needed afterwards is noted first.
         let session = proposal.request.map(|request| request.session);
-        let ticked = released.and_then(|command| ticks::sender(command.bare()));
-        let puts = proposal.command.put_batch().map_or(0, |batch| batch.puts.len());
-        if puts > 0
-            || matches!(released.map(Command::bare), Some(Command::Keys { .. } | Command::ExpireKeyLeases))
-        {
+        let ticked = ticks::sender(command);
+        let puts = if let LogCommand::PutBatch { batch } = command { batch.puts.len() } else { 0 };
+        if puts > 0 || matches!(command, LogCommand::Keys { .. } | LogCommand::ExpireKeyLeases) {
             self.keys_changed();
         }
         let diverged = self.diverged_members();
         let added_before = self.state.values().added_bytes();
 
         let FullApplied { released: mut applied, events, .. } =
-            self.state.apply_full(&ApplyContext { index }, proposal);
+            self.state.apply_proposal(&ApplyContext { index }, proposal);
         if self.state.values_mut().return_lent() {
             self.plan_cover();
         }

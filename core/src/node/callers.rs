@@ -2,12 +2,7 @@
 //! changes out of the log that would be refused anyway.
 
 use super::{Node, question::Question, refuse::refused, ticket::Ticket};
-use crate::{
-    command::{Command, FullCommand},
-    lead::LeaderState,
-    level::USERS_LEVEL,
-    state::NOBODY,
-};
+use crate::{command::LogCommand, lead::LeaderState, level::USERS_LEVEL, state::NOBODY};
 use core::ops::Deref;
 use quorate_proto::v1::{self as pb, client_request::Body};
 use std::sync::Arc;
@@ -52,7 +47,7 @@ impl Node {
         &self,
         caller: &Caller,
         request: Option<Ticket>,
-        command: &FullCommand,
+        command: &LogCommand,
     ) -> Result<(), pb::Refusal> {
         let request = request.map(|ticket| ticket.id);
         request.map_or(Ok(()), |request| self.state.may_use(caller, request.session))?;
@@ -83,22 +78,22 @@ impl Node {
         }
     }
 
-    /// The command as it goes into the log: with its caller, if rights, limits or the audit log may depend on that.
-    pub(super) fn with_caller(
+    /// The caller to store with a command, if rights, limits or the audit log may depend on it.
+    pub(super) fn logged_caller(
         &self,
         caller: Caller,
-        command: FullCommand,
-    ) -> Result<FullCommand, pb::Refusal> {
-        let matters = match command.released() {
+        command: &LogCommand,
+    ) -> Result<Option<Arc<pb::Caller>>, pb::Refusal> {
+        let matters = match command {
             _ if caller.master => !command.is_of_masters(),
-            Some(Command::OpenSession { .. } | Command::RegisterExecutor { .. } | Command::Users { .. }) => {
-                true
-            }
+            LogCommand::OpenSession { .. }
+            | LogCommand::RegisterExecutor { .. }
+            | LogCommand::Users { .. } => true,
             _ => !caller.user.is_empty(),
         };
-        let Some(caller) = caller.0.filter(|_| matters) else { return Ok(command) };
+        let Some(caller) = caller.0.filter(|_| matters) else { return Ok(None) };
 
         self.knows_all_rights()?;
-        Ok(if self.write_level() >= USERS_LEVEL { command.asked_by(caller) } else { command })
+        Ok((self.write_level() >= USERS_LEVEL).then_some(caller))
     }
 }

@@ -6,7 +6,7 @@
 
 use super::{callers::Caller, ticket::Ticket};
 use crate::{
-    command::FullCommand,
+    command::LogCommand,
     limits::{REPLY_KEYS, piece},
     state::{Needed, Reach, State, ValueError, missing_value},
     types::{ClusterTime, ExecutorId},
@@ -72,7 +72,7 @@ fn reads_whole_ranges(txn: &TxnRequest) -> bool {
 pub(super) struct Unproposed {
     pub(super) caller: Caller,
     pub(super) request: Option<Ticket>,
-    pub(super) command: FullCommand,
+    pub(super) command: LogCommand,
 }
 
 /// Work from [`Node::poll_cold_work`](super::Node::poll_cold_work). The driver tries it, on any thread, and hands one result to

@@ -3,7 +3,7 @@
 
 use super::{Node, question::Question, ticket::Ticket};
 use crate::{
-    command::FullCommand,
+    command::LogCommand,
     mark::{self, CoverageMark},
 };
 use quorate_proto::v1 as pb;
@@ -11,8 +11,8 @@ use quorate_proto::v1 as pb;
 impl Node {
     /// The question to answer instead of proposing this command, if the cluster lacks disk space as far as this node knows. It
     /// is answered after this node has confirmed that it leads: another leader may know that there is enough space again.
-    pub(super) fn lacks_space(&self, request: Option<Ticket>, command: &FullCommand) -> Option<Question> {
-        let short = command.takes_room() && self.state.out_of_space().is_some();
+    pub(super) fn lacks_space(&self, request: Option<Ticket>, command: &LogCommand) -> Option<Question> {
+        let short = command.grows() && self.state.out_of_space().is_some();
         short.then_some(Question::Space(request))
     }
 

@@ -3,8 +3,7 @@
 
 use super::Node;
 use crate::{
-    command::Command,
-    lead::ProposalKind,
+    command::{LogCommand, Purpose},
     types::{Index, NodeId},
 };
 use quorate_proto::v1 as pb;
@@ -28,7 +27,7 @@ impl Node {
         let has_no_alarm = |node: NodeId| self.state.alarms().all(|alarm| alarm.node != node.0);
         let member = |node: NodeId| self.state.members().is_some_and(|members| members.get(node).is_some());
         let due =
-            |node: NodeId| has_no_alarm(node) && member(node) && lead.is_free(ProposalKind::Differs(node));
+            |node: NodeId| has_no_alarm(node) && member(node) && lead.can_propose(Purpose::Differs(node));
         let diverged: Vec<_> = self.raft.differing().filter(|(node, _)| due(*node)).collect();
 
         for (node, at) in diverged {
@@ -37,7 +36,7 @@ impl Node {
             let kind = pb::AlarmKind::Differs.into();
             let message = divergence_message(node, at);
             let alarm = pb::Alarm { node: node.0, kind, message, raised_wall_ms: 0, index: at.0, storage };
-            self.propose_tracked(ProposalKind::Differs(node), Command::RaiseAlarm { alarm });
+            self.propose_tracked(Purpose::Differs(node), LogCommand::RaiseAlarm { alarm });
         }
     }
 

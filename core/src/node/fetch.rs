@@ -3,7 +3,7 @@
 use super::{Node, cold::Task};
 use crate::{
     codec,
-    command::Command,
+    command::LogCommand,
     limits::piece,
     state::{Needed, ValueError},
     types::Index,
@@ -45,7 +45,7 @@ impl Fetches {
 
 impl Node {
     /// Whether the command of the next entry must wait for values. If so, they are asked for.
-    pub(super) fn fetches_for(&mut self, command: &Command) -> bool {
+    pub(super) fn fetches_for(&mut self, command: &LogCommand) -> bool {
         if self.values.checkpoint_bytes.is_none() {
             return false;
         }
@@ -70,7 +70,7 @@ impl Node {
     }
 
     /// Lends the state what was read ahead for a command, and returns what it still lacks.
-    fn lend_or_miss(&mut self, command: &Command) -> Vec<Needed> {
+    fn lend_or_miss(&mut self, command: &LogCommand) -> Vec<Needed> {
         loop {
             let cold = self.state.cold_versions(command);
             let ahead = &self.values.fetches.ahead;
@@ -93,9 +93,9 @@ impl Node {
 
         self.values.fetches.looked_through = next;
         for entry in (1..=AHEAD_ENTRIES).map_while(|step| self.raft.entry(Index(next.0 + step))) {
-            let proposal = codec::decode_full(&entry.data, self.config.level).ok();
-            let command = proposal.as_ref().and_then(|proposal| proposal.command.released());
-            let cold = command.map(|command| self.state.cold_versions(command)).unwrap_or_default();
+            let proposal = codec::decode_proposal(&entry.data, self.config.level).ok();
+            let cold =
+                proposal.map(|proposal| self.state.cold_versions(&proposal.command)).unwrap_or_default();
 
             bytes += entry.data.len() + cold.iter().map(|needed| needed.version.value_bytes()).sum::<usize>();
             if wanted.len() + cold.len() > AHEAD_VALUES || bytes > AHEAD_BYTES {

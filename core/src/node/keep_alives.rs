@@ -1,11 +1,7 @@
 //! Answers the keep-alives of key leases before they are committed. `lead/early_renewals.rs` says when that is safe.
 
 use super::Node;
-use crate::{
-    command::{AddedCommand, Command, FullCommand},
-    limits::PENDING_READS,
-    state::RecordKey,
-};
+use crate::{command::LogCommand, limits::PENDING_READS, state::RecordKey};
 use core::{slice, time::Duration};
 use quorate_proto::{
     etcd::LeaseTimeToLiveResponse,
@@ -16,8 +12,8 @@ use quorate_proto::{
 const ENTRIES_PER_STEP: usize = 16;
 
 /// The call and its leases, if the command is a keep-alive. One with a request id needs an entry for its session.
-fn keep_alive(command: &FullCommand) -> Option<(&Call, &[i64])> {
-    let Command::Keys { request, once: false } = command.released()? else { return None };
+fn keep_alive(command: &LogCommand) -> Option<(&Call, &[i64])> {
+    let LogCommand::Keys { request, once: false } = command else { return None };
     match request.call.as_ref()? {
         call @ Call::KeepAlive(one) => Some((call, slice::from_ref(&one.id))),
         call @ Call::Renew(many) => Some((call, &many.ids)),
@@ -35,7 +31,7 @@ impl Node {
 
     /// Whether a command is a keep-alive that should wait for a quorum's confirmation instead of being proposed.
     /// At a new leader it waits in any case, which is faster than a retry.
-    pub(super) fn tries_early_renewal(&self, command: &FullCommand) -> bool {
+    pub(super) fn tries_early_renewal(&self, command: &LogCommand) -> bool {
         keep_alive(command).is_some_and(|(_, ids)| {
             // Under an overload of reads, the log still has capacity for keep-alives.
             self.waiting.count() < PENDING_READS && (self.can_renew_early(ids) || self.may_omit_digests())
@@ -43,7 +39,7 @@ impl Node {
     }
 
     /// The answer to a keep-alive that a quorum has confirmed. `None`: the command must go through the log.
-    pub(super) fn renew_early(&mut self, command: &FullCommand) -> Option<pb::ClientReply> {
+    pub(super) fn renew_early(&mut self, command: &LogCommand) -> Option<pb::ClientReply> {
         let (call, ids) = keep_alive(command).filter(|(_, ids)| self.can_renew_early(ids))?;
         let lead = self.lead.as_mut()?;
         let time = lead.time(self.now.time);
@@ -98,7 +94,7 @@ impl Node {
             let is_allowed = lead.allows_early_renewals(&self.state);
             let Some((ids, early)) = lead.early_renewals.due(now, &self.state, is_allowed) else { return };
 
-            let proposed = self.propose(None, AddedCommand::renew_key_leases(ids.clone(), early));
+            let proposed = self.propose(LogCommand::RenewKeyLeases { ids: ids.clone(), early });
             let Some(lead) = &mut self.lead else { return };
             match proposed {
                 Ok(index) => lead.early_renewals.proposed(&ids, early, index),

@@ -2,7 +2,7 @@
 
 use super::Node;
 use crate::{
-    command::{Command, FullCommand, FullKind},
+    command::{LogCommand, Purpose},
     contract::{FullOutput, Output},
     lead::dispatch::OutgoingCall,
     mark::{self, CoverageMark},
@@ -21,7 +21,7 @@ impl Node {
         let Some(lead) = &mut self.lead else { return };
         lead.known_level = known_level;
         lead.wall_ms = self.now.wall_ms;
-        let due = lead.due_full(self.now.time, &self.state);
+        let due = lead.due_commands(self.now.time, &self.state);
 
         // Alarms come first: they are rare, and must not wait behind commands that are always due.
         self.raise_divergence_alarms();
@@ -40,14 +40,13 @@ impl Node {
     }
 
     /// Proposes a command of the leader itself. If Raft refuses it, it becomes due again.
-    pub(super) fn propose_internal(&mut self, command: Command) {
-        let _ = self.propose(None, command);
+    pub(super) fn propose_internal(&mut self, command: LogCommand) {
+        let _ = self.propose(command);
     }
 
     /// Proposes a command of the leader itself, and notes it under its kind, so that no second one is proposed meanwhile.
-    pub(super) fn propose_tracked(&mut self, kind: impl Into<FullKind>, command: impl Into<FullCommand>) {
-        let command = command.into();
-        let proposed = self.propose(None, command.clone());
+    pub(super) fn propose_tracked(&mut self, kind: Purpose, command: LogCommand) {
+        let proposed = self.propose(command.clone());
         mark::hit_if(matches!(proposed, Err(ProposeError::Full)), CoverageMark::ErrandNotTaken);
         let Ok(index) = proposed else {
             if let Some(lead) = &mut self.lead {
@@ -57,7 +56,7 @@ impl Node {
         };
 
         let Some(lead) = &mut self.lead else { return };
-        for event in lead.proposed_full(kind.into(), command.released(), index) {
+        for event in lead.note_proposed(kind, &command, index) {
             self.trace(event);
         }
     }
@@ -76,7 +75,7 @@ impl Node {
     }
 
     pub(super) fn call_done(&mut self, key: CallKey, reply: Option<&pb::ExecutorCallReply>) {
-        if let Some(command) = self.lead.as_mut().and_then(|lead| lead.call_done(key, reply)) {
+        if let Some(command) = self.lead.as_mut().and_then(|lead| lead.finish_call(key, reply)) {
             self.propose_internal(command);
         }
     }

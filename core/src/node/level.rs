@@ -3,7 +3,7 @@
 
 use super::{Node, ticket::Ticket};
 use crate::{
-    command::{Command, FullCommand},
+    command::LogCommand,
     contract::StopReason,
     level::{AWAITED_RISE_LEVEL, FIRST_LEVEL, LARGE_REQUESTS_LEVEL, REQUEST_DIGESTS_LEVEL},
     limits::REQUEST_BYTES,
@@ -54,8 +54,9 @@ impl Node {
     }
 
     /// The refusal of a command that needs a higher level than the cluster's.
-    pub(super) fn is_too_new(&self, command: &FullCommand) -> Option<pb::Refusal> {
-        let is_large = matches!(command.released(), Some(Command::Keys { request, .. }) if request.encoded_len() > REQUEST_BYTES);
+    pub(super) fn is_too_new(&self, command: &LogCommand) -> Option<pb::Refusal> {
+        let is_large =
+            matches!(command, LogCommand::Keys { request, .. } if request.encoded_len() > REQUEST_BYTES);
         self.lacks_level(if is_large { LARGE_REQUESTS_LEVEL } else { command.level() })
     }
 
@@ -103,8 +104,8 @@ impl Node {
     }
 
     /// Stops the node if a command would set a level that its program does not support. Returns whether it has stopped it.
-    pub(super) fn is_too_old(&mut self, command: &Command) -> bool {
-        matches!(command, Command::SetLevel { level } if self.state.takes_level(*level) && self.stops_at(*level))
+    pub(super) fn is_too_old(&mut self, command: &LogCommand) -> bool {
+        matches!(command, LogCommand::SetLevel { level } if self.state.takes_level(*level) && self.stops_at(*level))
     }
 
     /// The level that a program must support to start with this node's data directory, and to receive what this node may send.

@@ -2,9 +2,8 @@
 
 use super::Node;
 use crate::{
-    command::{Command, RequestId},
+    command::{LogCommand, Purpose, RequestId},
     contract::{MemberAddress, Output},
-    lead::ProposalKind,
     mark::{self, CoverageMark},
     refuse::precondition,
     state::Members,
@@ -137,9 +136,9 @@ impl Node {
     pub(super) fn command_to_propose(
         &self,
         request: Option<RequestId>,
-        command: Command,
-    ) -> Result<Command, pb::Refusal> {
-        let Command::ChangeMembers { changes } = &command else { return Ok(command) };
+        command: LogCommand,
+    ) -> Result<LogCommand, pb::Refusal> {
+        let LogCommand::ChangeMembers { changes } = &command else { return Ok(command) };
         let answered = request.is_some_and(|request| self.state.has_answered(&request));
         let reason = if answered { Some("it was answered".to_owned()) } else { self.objection(changes) };
 
@@ -151,7 +150,7 @@ impl Node {
             }
             (Some(reason), Some(_)) => {
                 mark::hit_if(answered, CoverageMark::ChangeAskedAgain);
-                Ok(Command::RefuseChange { reason })
+                Ok(LogCommand::RefuseChange { reason })
             }
             (Some(reason), _) => Err(precondition(reason)),
         }
@@ -171,10 +170,10 @@ impl Node {
     /// Proposes to record a member's storage id, if the membership does not name its data directory yet.
     pub(super) fn record_directory(&mut self, node: NodeId, storage: StorageId) {
         let asks =
-            |lead: &crate::lead::LeaderState| lead.is_active() && lead.is_free(ProposalKind::Know(node));
+            |lead: &crate::lead::LeaderState| lead.is_active() && lead.can_propose(Purpose::Know(node));
         let awaited = self.state.members().is_some_and(|members| members.awaits(node, storage));
         if awaited && self.lead.as_ref().is_some_and(asks) {
-            self.propose_tracked(ProposalKind::Know(node), Command::KnowMember { node, storage });
+            self.propose_tracked(Purpose::Know(node), LogCommand::KnowMember { node, storage });
         }
     }
 }

@@ -1,7 +1,7 @@
 //! What a leader answers from its state, without an entry in the log.
 
 use super::ticket::Ticket;
-use crate::command::FullCommand;
+use crate::command::LogCommand;
 use quorate_proto::{
     v1::client_request::Body,
     v2::{AddedRequest, added_request::Body as Added},
@@ -21,7 +21,7 @@ pub(super) enum Question {
     /// Whether the caller really lacks the right to this change: a leader that is new, or deposed, may not know of a grant.
     /// A change also waits here until a new leader knows the feature level, and so does a keep-alive that may
     /// need no commit.
-    Right(Option<Ticket>, Box<FullCommand>),
+    Right(Option<Ticket>, Box<LogCommand>),
 }
 
 impl Question {

@@ -65,7 +65,7 @@ impl Node {
         let known = level.or(self.state.awaits_level(id).then_some(V2_LEVEL - 1));
         let new_level = known.and_then(|level| lead.executor_level(&self.state, (id, incarnation), level));
         let images = added.and_then(|added| lead.images(&self.state, id, &added.images));
-        if let Some((kind, command)) = lead.report(&self.state, &request) {
+        if let Some((kind, command)) = lead.attempt_reports(&self.state, &request) {
             self.propose_tracked(kind, command);
         }
         for (kind, command) in new_level.into_iter().chain(images) {

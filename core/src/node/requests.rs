@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     codec,
-    command::{Command, FullCommand, FullProposal, RequestId, request_limit},
+    command::{LogCommand, LogProposal, RequestId, request_limit},
     contract::{Entry, Lane, Output},
     lead::LeaderState,
     level::LARGE_REQUESTS_LEVEL,
@@ -24,6 +24,7 @@ use crate::{
 };
 use prost::Message as _;
 use quorate_proto::v1::{self as pb, RefusalReason, client_reply, client_request::Body, envelope};
+use std::sync::Arc;
 
 /// Whether a call without a request id may do harm if it is applied twice.
 pub(super) fn is_unrepeatable(call: &pb::KeysRequest) -> bool {
@@ -83,8 +84,8 @@ impl Node {
             return Ok(());
         }
 
-        let mut command = Command::from_request(&request, &self.config.executor_lease)?;
-        if let Some((_, Command::CancelJob { id, timeout_ms })) = &mut command
+        let mut command = LogCommand::from_v1(&request, &self.config.executor_lease)?;
+        if let Some((_, LogCommand::CancelJob { id, timeout_ms })) = &mut command
             && matches!(&request.body, Some(Body::CancelJob(cancel)) if cancel.timeout_ms == 0)
         {
             *timeout_ms = self.state().cancel_timeout_ms(id);
@@ -97,7 +98,7 @@ impl Node {
         match (command, request.body) {
             (Some((id, command)), body) => {
                 let request = id.map(|id| Ticket::new(id, pb::ClientRequest { body }));
-                self.change_if_allowed(requester, Unproposed { caller, request, command: command.into() })
+                self.change_if_allowed(requester, Unproposed { caller, request, command })
             }
             (None, Some(Body::TransferLeader(ask))) => {
                 self.may_transfer(&caller, ask)?;
@@ -147,7 +148,7 @@ impl Node {
         requester: Requester,
         caller: Caller,
         request: Option<Ticket>,
-        command: FullCommand,
+        command: LogCommand,
     ) -> Result<(), Refused> {
         if let Some(question) = self.lacks_space(request, &command) {
             return self.read_for(requester, caller, question);
@@ -162,22 +163,14 @@ impl Node {
         self.check_unstored(&command)?;
         self.check_backlog(&command)?;
 
-        let command = match command {
-            FullCommand::Released(command) => self.prepare(request.map(|it| it.id), command)?.into(),
-            FullCommand::Added(mut command, asked_by) => {
-                self.add_worker_report(&mut command)?;
-                if let Some(lead) = &mut self.lead {
-                    command.stamp(|| lead.timestamps.now(self.now.wall_ms));
-                }
-                FullCommand::Added(command, asked_by)
-            }
+        let command = self.prepare(request.map(|ticket| ticket.id), command)?;
+        let is_unrepeatable = match &command {
+            LogCommand::Keys { request, once } => !once && is_unrepeatable(request),
+            other => matches!(other, LogCommand::PutBatch { .. }),
         };
-
-        let is_unrepeatable = matches!(command.released(), Some(Command::Keys { request, once: false }) if is_unrepeatable(request))
-            || command.put_batch().is_some();
         let registration = ticks::registration(&command);
-        let command = self.with_caller(caller, command)?;
-        let index = self.propose(request, command).map_err(|error| self.not_taken(error))?;
+        let caller = self.logged_caller(caller, &command)?;
+        let index = self.propose_for(caller, request, command).map_err(|error| self.not_taken(error))?;
         if let Some((lead, at)) = self.lead.as_mut().zip(registration) {
             lead.ticks.proposed_registration(index, at);
         }
@@ -189,20 +182,27 @@ impl Node {
     }
 
     /// Refuses further work while entries are committed faster than they are applied.
-    fn check_backlog(&self, command: &FullCommand) -> Result<(), Refused> {
+    fn check_backlog(&self, command: &LogCommand) -> Result<(), Refused> {
         let waiting = self.raft.commit().0.saturating_sub(self.state.index().0);
-        if self.has_backlog && waiting > limits::PENDING_REQUESTS as u64 && command.takes_room() {
+        if self.has_backlog && waiting > limits::PENDING_REQUESTS as u64 && command.grows() {
             return Err(Refused::busy(format!("{waiting} entries wait to be applied; try again later")));
         }
         Ok(())
     }
 
     /// Adds to a client's command what only the leader knows, and makes room for a session.
-    fn prepare(&mut self, request: Option<RequestId>, command: Command) -> Result<Command, pb::Refusal> {
+    fn prepare(
+        &mut self,
+        request: Option<RequestId>,
+        command: LogCommand,
+    ) -> Result<LogCommand, pb::Refusal> {
         let mut command = self.command_to_propose(request, command)?;
         match &mut command {
-            Command::OpenSession { .. } => self.close_idle_session(),
-            Command::Catalog { at, .. } => {
+            LogCommand::OpenSession { .. } => self.close_idle_session(),
+            LogCommand::Skip { request, report, progress } => {
+                (*report, *progress) = self.last_report(request)?;
+            }
+            LogCommand::Catalog { at, .. } | LogCommand::CatalogV2 { at, .. } => {
                 *at = self.lead.as_mut().map_or(*at, |lead| lead.timestamps.now(self.now.wall_ms));
             }
             _ => {}
@@ -210,20 +210,25 @@ impl Node {
         Ok(command)
     }
 
+    /// Proposes a command of the leader itself.
+    pub(super) fn propose(&mut self, command: LogCommand) -> Result<Index, ProposeError> {
+        self.propose_for(None, None, command)
+    }
+
     /// Stamps a command with the time, encodes it, and appends it to the log.
-    pub(super) fn propose(
+    fn propose_for(
         &mut self,
+        caller: Option<Arc<pb::Caller>>,
         request: Option<Ticket>,
-        command: impl Into<FullCommand>,
+        command: LogCommand,
     ) -> Result<Index, ProposeError> {
-        let command = command.into();
         let time = self.lead.as_ref().map_or_else(|| self.state.time(), |lead| lead.time(self.now.time));
-        let changes = command.released().is_some_and(Command::changes_membership);
+        let changes = command.changes_membership();
 
         let digest = request.and_then(|ticket| self.digest_of(ticket));
         let request = request.map(|ticket| ticket.id);
-        let data = codec::encode_full(
-            &FullProposal { time, wall_ms: self.now.wall_ms, request, command, digest },
+        let data = codec::encode_proposal(
+            &LogProposal { time, wall_ms: self.now.wall_ms, request, digest, caller, command },
             self.write_level(),
         );
         if changes { self.raft.propose_change(data) } else { self.raft.propose(data) }

@@ -2,7 +2,7 @@
 
 use super::Node;
 use crate::{
-    command::Command,
+    command::LogCommand,
     contract::Lane,
     limits::SESSIONS_COMING,
     mark::{self, CoverageMark},
@@ -19,7 +19,7 @@ impl Node {
 
         let session = opened.session;
         if self.raft.role() == Role::Leader {
-            self.propose_internal(Command::CloseSession { session: SessionId(session) });
+            self.propose_internal(LogCommand::CloseSession { session: SessionId(session) });
         } else if let Some(leader) = self.raft.leader() {
             let close = Body::CloseSession(pb::CloseSessionRequest { session });
             let request = Some(pb::ClientRequest { body: Some(close) });
@@ -36,7 +36,7 @@ impl Node {
         let quiet = self.lead.as_ref().and_then(|lead| lead.idle_session(self.now.time, coming));
         let Some(lease) = quiet else { return };
 
-        if self.propose(None, Command::ExpireLeases { leases: vec![lease] }).is_ok()
+        if self.propose(LogCommand::ExpireLeases { leases: vec![lease] }).is_ok()
             && let Some(lead) = &mut self.lead
         {
             lead.let_go(lease);

@@ -2,7 +2,7 @@
 
 use super::{Node, refuse::refused, waiting::Requester};
 use crate::{
-    command::{AddedCommand, Command, FullCommand},
+    command::LogCommand,
     level::V2_LEVEL,
     mark::{self, CoverageMark},
     refuse::{invalid, precondition},
@@ -12,29 +12,29 @@ use crate::{
 use pb::{Feed, ParticipantRole as Role, client_reply::Body as Reply, client_request::Body as Request};
 use quorate_proto::{
     message, v1 as pb,
-    v2::{self, added_request::Body as Added, catalog_answer::Answer},
+    v2::{self, added_request::Body as RequestV2, catalog_answer::Answer},
 };
 
 /// A query node has no tick, so it sends a heartbeat so many times in its lease.
 const HEARTBEATS_OF_QUERY_NODE: u64 = 10;
 
 /// The participant that has sent a command, if the command is a tick.
-pub(super) fn sender(command: &Command) -> Option<ParticipantId> {
-    let Command::Catalog { request, .. } = command else { return None };
+pub(super) fn sender(command: &LogCommand) -> Option<ParticipantId> {
+    let LogCommand::Catalog { request, .. } = command else { return None };
     let Some(Request::Tick(tick)) = &request.body else { return None };
     Some(ParticipantId(tick.participant))
 }
 
 /// The timestamp of a command, if the command registers a participant.
-pub(super) fn registration(command: &FullCommand) -> Option<Timestamp> {
+pub(super) fn registration(command: &LogCommand) -> Option<Timestamp> {
     match command {
-        FullCommand::Released(Command::Catalog { request, at }) => {
+        LogCommand::Catalog { request, at } => {
             matches!(request.body, Some(Request::RegisterParticipant(_))).then_some(*at)
         }
-        FullCommand::Added(command, _) if let AddedCommand::Catalog { request, at } = &**command => {
-            matches!(request.body, Some(Added::Join(_))).then_some(*at)
+        LogCommand::CatalogV2 { request, at } => {
+            matches!(request.body, Some(RequestV2::Join(_))).then_some(*at)
         }
-        FullCommand::Released(_) | FullCommand::Added(..) => None,
+        _ => None,
     }
 }
 

@@ -21,7 +21,7 @@ impl Node {
         let first = lead.timestamps.allocate(self.now.wall_ms, self.state.timestamp_bound(), count);
         let Some(first) = first else {
             mark::hit(CoverageMark::TimestampsWait);
-            if let Some((kind, command)) = lead.timestamps_due(&self.state) {
+            if let Some((kind, command)) = lead.timestamp_bound_due(&self.state) {
                 self.propose_tracked(kind, command);
             }
             return None;

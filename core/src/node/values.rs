@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     codec,
-    command::{Command, FullCommand},
+    command::LogCommand,
     contract::{Entry, LogBytes, LogPosition, Output, StopReason},
     level::VALUE_FILES_LEVEL,
     limits::{COLD_ANSWERS, COLLECT_PAUSE_MS, HELD_STATE_PARTS, UNSTORED_BYTES},
@@ -134,8 +134,8 @@ impl Node {
     }
 
     /// Refuses a change that takes room while the disk is far behind with a checkpoint, because its values would stay in memory.
-    pub(super) fn check_unstored(&self, command: &FullCommand) -> Result<(), Refused> {
-        if self.is_checkpoint_behind() && command.takes_room() {
+    pub(super) fn check_unstored(&self, command: &LogCommand) -> Result<(), Refused> {
+        if self.is_checkpoint_behind() && command.grows() {
             let message =
                 format!("more than {UNSTORED_BYTES} bytes wait for this master's disk; try again later");
             return Err(Refused::busy(message));
@@ -195,9 +195,9 @@ impl Node {
     pub(super) fn answer_change(&mut self, requester: Requester, reply: pb::ClientReply, entry: &Entry) {
         if let Some(Body::Keys(cut @ pb::KeysReply { cut: true, .. })) = &reply.body
             && self.values.checkpoint_bytes.and(self.state.value_files()).is_some()
-            && let Ok(proposal) = codec::decode(&entry.data)
+            && let Ok(proposal) = codec::decode_proposal(&entry.data, self.config.level)
             // The answer to a change with a request id has all its values, and may be that of an earlier entry.
-            && let (_, Command::Keys { request, once: false }) = proposal.command.split()
+            && let LogCommand::Keys { request, once: false } = proposal.command
             && self.defer(requester, Task::Change { request, cut: cut.clone() })
         {
             return;
@@ -215,8 +215,7 @@ impl Node {
         let is_retry = || change.request.is_some_and(|request| self.state.has_answered(&request.id));
         let probes = self.is_alone() && self.values.checkpoint_bytes.is_some() && !is_retry();
 
-        let probed = change.command.released().filter(|_| probes);
-        let cold = probed.map(|command| self.state.cold_versions(command)).unwrap_or_default();
+        let cold = if probes { self.state.cold_versions(&change.command) } else { Vec::new() };
         if cold.is_empty() {
             return self.change_for(requester, change.caller, change.request, change.command);
         }

@@ -3,8 +3,7 @@
 
 use super::Node;
 use crate::{
-    command::{AddedCommand, sources},
-    lead::ProposalKind,
+    command::{Purpose, sources},
     limits::PAGE_BYTES,
     state::worker_offline,
     types::{LeaseId, Time},
@@ -14,6 +13,9 @@ use quorate_proto::{
     v1::{self as pb, client_reply::Body},
     v2,
 };
+
+/// A subtask's last report, and its progress.
+type LastReport = (Option<Box<pb::UnitReport>>, Option<Box<v2::Progress>>);
 
 impl Node {
     /// Answers a migration worker's heartbeat. Its lease is renewed as of `heard`, the moment when the heartbeat arrived.
@@ -34,8 +36,8 @@ impl Node {
 
         lead.worker_reports.insert(lease, beat.reports.clone());
         lead.worker_progress.insert(lease, progress);
-        if has_news && lead.is_free(ProposalKind::Worker(lease)) {
-            self.propose_tracked(ProposalKind::Worker(lease), sources::command(beat));
+        if has_news && lead.can_propose(Purpose::Worker(lease)) {
+            self.propose_tracked(Purpose::Worker(lease), sources::command(beat));
         }
 
         Ok(pb::ClientReply { index: self.state.index().0, body: Some(Body::WorkerAssignment(assignment)) })
@@ -77,13 +79,13 @@ impl Node {
             .filter_map(|it| self.progress_of(self.state.lease_of_source(&it.source)?, &it.source, &it.task))
     }
 
-    /// Adds to a skip what the worker of its subtask has last said. `apply` decides by it, so that a retry gets the same answer.
+    /// What the worker of a skip's subtask has last reported. It goes into the log with the skip, so that a
+    /// retry gets the same answer.
     ///
     /// # Errors
     /// This leader is so new that it has not heard from that worker.
-    pub(super) fn add_worker_report(&self, command: &mut AddedCommand) -> Result<(), pb::Refusal> {
-        let AddedCommand::Skip { request, .. } = command else { return Ok(()) };
-        let Some(lease) = self.state.lease_of_source(&request.source) else { return Ok(()) };
+    pub(super) fn last_report(&self, request: &v2::SkipRequest) -> Result<LastReport, pb::Refusal> {
+        let Some(lease) = self.state.lease_of_source(&request.source) else { return Ok((None, None)) };
         let Some(reports) = self.lead.as_ref().and_then(|lead| lead.worker_reports.get(&lease)) else {
             return Err(self.unavailable("this node has not heard from the source's worker yet"));
         };
@@ -91,8 +93,7 @@ impl Node {
         let report =
             reports.iter().find(|it| it.source == request.source && it.task == request.task).cloned();
         let progress = self.progress_of(lease, &request.source, &request.task).cloned();
-        command.set_report(report, progress);
-        Ok(())
+        Ok((report.map(Box::new), progress.map(Box::new)))
     }
 
     /// Fills the newest reported positions into a list of sources. Other replies are returned unchanged.

@@ -7,7 +7,7 @@ use super::{
     txn::ApplyTxn,
 };
 use crate::{
-    command::{AddedCommand, Command, FullCommand, FullKind},
+    command::{LogCommand, Purpose},
     types::{ClusterTime, LeaseId},
 };
 use quorate_proto::{
@@ -28,13 +28,16 @@ pub(crate) fn done() -> pb::client_reply::Body {
 
 /// What a feature has done with a command.
 #[allow(clippy::large_enum_variant, reason = "a box would cost each entry an allocation")]
-pub(crate) enum Handled<C = Command> {
+pub(crate) enum Handled {
     /// It has applied or refused a client's command.
     Answered(Outcome),
     /// It has applied a command of the leader, which gets no answer.
     Done,
-    /// The command is that of another feature.
-    Passed(C),
+}
+
+/// For the last arm of [`Feature::apply`]. A test of the codec applies every command of the table.
+pub(crate) fn not_mine(command: &LogCommand) -> ! {
+    unreachable!("command/table.rs assigns {} to a feature that does not apply it", command.name())
 }
 
 /// A part of the state machine, implemented on the feature's tables. Every method but `apply` does nothing by default.
@@ -44,8 +47,8 @@ pub(crate) enum Handled<C = Command> {
 pub(crate) trait Feature {
     // Commands and reads.
 
-    /// Applies a command, if it is one of this feature. The caller's rights have been checked.
-    fn apply(&mut self, txn: &mut ApplyTxn<'_>, command: Command) -> Handled;
+    /// Applies a command that `command/table.rs` assigns to this feature. The caller's rights have been checked.
+    fn apply(&mut self, txn: &mut ApplyTxn<'_>, command: LogCommand) -> Handled;
 
     /// Runs at the end of every entry, whichever feature has applied its command.
     fn after_entry(&mut self, txn: &mut ApplyTxn<'_>) {}
@@ -65,7 +68,12 @@ pub(crate) trait Feature {
     // Rights. What no feature decides needs the role root.
 
     /// Decides whether a caller may have a command applied.
-    fn authorize_command(&self, view: &View<'_>, rights: &Rights<'_>, command: &Command) -> Option<Verdict> {
+    fn authorize_command(
+        &self,
+        view: &View<'_>,
+        rights: &Rights<'_>,
+        command: &LogCommand,
+    ) -> Option<Verdict> {
         None
     }
 
@@ -76,20 +84,11 @@ pub(crate) trait Feature {
 
     /// A user's command as a line of the audit log: names, but never values, commands of jobs, or hashes. What programs send all
     /// the time is left out, and so are changes of keys unless `with_keys` is set. It is asked only if the caller has a name.
-    fn audit(&self, command: &Command, with_keys: bool) -> Option<String> {
+    fn audit(&self, command: &LogCommand, with_keys: bool) -> Option<String> {
         None
     }
 
     // The same for the commands and requests that were added since feature level 9.
-
-    /// See [`apply`](Self::apply).
-    fn apply_added(
-        &mut self,
-        txn: &mut ApplyTxn<'_>,
-        command: Box<AddedCommand>,
-    ) -> Handled<Box<AddedCommand>> {
-        Handled::Passed(command)
-    }
 
     /// See [`query`](Self::query). What the answer has no field for goes into `tail`. An answer that is all in there has no body.
     fn query_added(
@@ -104,16 +103,6 @@ pub(crate) trait Feature {
     /// Adds to the tail of an answer that was just read from this state what the answer has no field for.
     fn add_tail(&self, reply: &pb::client_reply::Body, tail: &mut v2::ReplyTail) {}
 
-    /// See [`authorize_command`](Self::authorize_command).
-    fn authorize_added_command(
-        &self,
-        view: &View<'_>,
-        rights: &Rights<'_>,
-        command: &AddedCommand,
-    ) -> Option<Verdict> {
-        None
-    }
-
     /// See [`authorize_request`](Self::authorize_request).
     fn authorize_added_request(
         &self,
@@ -124,11 +113,6 @@ pub(crate) trait Feature {
         None
     }
 
-    /// See [`audit`](Self::audit).
-    fn audit_added(&self, command: &AddedCommand) -> Option<String> {
-        None
-    }
-
     // Timers.
 
     /// Offers the leader the commands that are due, with [`Timers::poll`]. The leader asks at every step, so this must be cheap.
@@ -136,14 +120,14 @@ pub(crate) trait Feature {
 
     /// When the next timer comes due, of the kinds that are not in flight. A poll at exactly that time must offer the command, or
     /// the leader would spin. Without a deadline, a timer is polled with the leader's next heartbeat.
-    fn next_deadline(&self, view: &View<'_>, is_free: &dyn Fn(FullKind) -> bool) -> Option<ClusterTime> {
+    fn next_deadline(&self, view: &View<'_>, is_free: &dyn Fn(Purpose) -> bool) -> Option<ClusterTime> {
         None
     }
 
     // Leases.
 
     /// Says that a command is going to grant a lease which counts against the caller's limits.
-    fn lease_claim(&self, command: &Command) -> Option<LeaseClaim> {
+    fn lease_claim(&self, command: &LogCommand) -> Option<LeaseClaim> {
         None
     }
 
@@ -201,22 +185,17 @@ pub(crate) struct Timers<'a> {
     /// The leader's wall clock, Unix milliseconds.
     pub(crate) wall_ms: u64,
     /// Whether no proposal of a kind is in flight.
-    pub(crate) is_free: &'a dyn Fn(FullKind) -> bool,
-    pub(crate) due: &'a mut Vec<(FullKind, FullCommand)>,
+    pub(crate) is_free: &'a dyn Fn(Purpose) -> bool,
+    pub(crate) due: &'a mut Vec<(Purpose, LogCommand)>,
 }
 
 impl Timers<'_> {
     /// Asks `command` whether something is due, unless a proposal of this kind is in flight.
-    pub(crate) fn poll<C: Into<FullCommand>>(
-        &mut self,
-        kind: impl Into<FullKind>,
-        command: impl FnOnce() -> Option<C>,
-    ) {
-        let kind = kind.into();
+    pub(crate) fn poll(&mut self, kind: Purpose, command: impl FnOnce() -> Option<LogCommand>) {
         if (self.is_free)(kind)
             && let Some(command) = command()
         {
-            self.due.push((kind, command.into()));
+            self.due.push((kind, command));
         }
     }
 }
@@ -255,7 +234,7 @@ pub(crate) struct Restore<'a> {
 
 /// Declares `AllTables` from the list of features. Each is a module with a type `Tables` that implements [`Feature`].
 macro_rules! features {
-    ($($name:ident),*) => {
+    ($($id:ident: $name:ident),*) => {
         /// The tables of all features, and the shared ones: derived from the records, and from nothing else.
         #[derive(Clone, Debug, Default, PartialEq)]
         struct AllTables {
@@ -265,7 +244,21 @@ macro_rules! features {
 
         const FEATURES: usize = [$(stringify!($name)),*].len();
 
+        const _: () = {
+            let ids = [$(crate::command::FeatureId::$id),*];
+            let mut index = 0;
+            while index < FEATURES {
+                assert!(ids[index] as usize == index, "`FeatureId` lists the features in the same order");
+                index += 1;
+            }
+        };
+
         impl AllTables {
+            /// The feature that authorises, audits and applies a command.
+            fn feature_of(&self, command: &crate::command::LogCommand) -> &dyn feature::Feature {
+                self.features()[command.feature() as usize]
+            }
+
             /// The features, in their order.
             fn features(&self) -> [&dyn feature::Feature; FEATURES] {
                 [$(&self.$name),*]

@@ -1,4 +1,4 @@
-//! The replicated state machine. [`State::apply`] is the only code that changes it.
+//! The replicated state machine. [`State::apply_proposal`] is the only code that changes it.
 //!
 //! The state is made of features. Each is a folder with its own records, tables and rules, and none knows another. A feature
 //! implements the trait in `feature.rs`, and `machine/` calls all of them in the order of the list below. Features build on these
@@ -72,7 +72,9 @@ use migration::SubtaskKey;
 use quorate_proto::{v1 as pb, v2};
 
 // Records get their revisions in the order in which features act, so old logs depend on it: add to the end.
-feature::features! { jobs, migration, access, keys, catalog, cluster }
+feature::features! {
+    Jobs: jobs, Migration: migration, Access: access, Keys: keys, Catalog: catalog, Cluster: cluster
+}
 
 // The name of a kind is in the keys of its records, and is never used again. A name that begins with `~` hides them from reads.
 // Clients read a record at `/_frame/NAME/ID`, and the right to an area is the right to that prefix: give both the same name.

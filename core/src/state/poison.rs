@@ -1,6 +1,6 @@
 //! A *poison entry* is a committed entry that panics when it is applied, on every master and at every start.
 
-use crate::{codec, command::FullCommand, entry::Entry, level::FEATURE_LEVEL};
+use crate::{codec, entry::Entry, level::FEATURE_LEVEL};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 /// The name of the command in an entry, without its content, which may be secret.
@@ -11,13 +11,9 @@ pub fn command_kind(entry: &Entry) -> String {
     }
 
     // The decoder may be what panics.
-    let decoded = catch_unwind(AssertUnwindSafe(|| codec::decode_full(&entry.data, FEATURE_LEVEL)));
+    let decoded = catch_unwind(AssertUnwindSafe(|| codec::decode_proposal(&entry.data, FEATURE_LEVEL)));
     let Ok(Ok(proposal)) = decoded else { return "Unreadable".to_owned() };
-    let text = match &proposal.command {
-        FullCommand::Released(command) => format!("{:?}", command.bare()),
-        FullCommand::Added(command, _) => format!("{command:?}"),
-    };
-    text.chars().take_while(char::is_ascii_alphanumeric).collect()
+    proposal.command.name().to_owned()
 }
 
 /// Runs `apply`. If that panics, panics again with the entry's index and kind, so the broken state is never used.
@@ -36,8 +32,8 @@ pub(crate) fn naming_panics<T>(entry: &Entry, apply: impl FnOnce() -> T) -> T {
 
 /// The poison entry for the test of the runbook. No shipped build has it.
 #[cfg(feature = "next-format")]
-pub(super) fn inject(command: &FullCommand) {
-    if let Some(crate::command::Command::Put { key, .. }) = command.released() {
+pub(super) fn inject(command: &crate::command::LogCommand) {
+    if let crate::command::LogCommand::Put { key, .. } = command {
         assert!(key != "injected-poison-entry", "an injected panic");
     }
 }

@@ -1,16 +1,13 @@
 //! The audit log: which commands get a line, and the lines of changes of users and roles.
 
-use crate::{
-    command::{Command, FullCommand},
-    state::rights,
-};
+use crate::{command::LogCommand, state::rights};
 use pb::change_users_request::Change;
 use quorate_proto::v1 as pb;
 
 /// Whether a command goes into the audit log, provided that its feature has a line for it. Changes of users and roles are
 /// logged even if the caller is not logged in.
-pub(crate) fn is_audited(caller: &pb::Caller, command: &FullCommand) -> bool {
-    !caller.user.is_empty() || matches!(command.released(), Some(Command::Users { .. }))
+pub(crate) fn is_audited(caller: &pb::Caller, command: &LogCommand) -> bool {
+    !caller.user.is_empty() || matches!(command, LogCommand::Users { .. })
 }
 
 /// Completes an audit line with what only the reply says: that a comparison failed, or the id of a job that was submitted without

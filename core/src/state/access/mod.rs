@@ -10,14 +10,14 @@ pub(crate) mod owners;
 
 use super::{
     Area,
-    feature::{Feature, Handled},
+    feature::{Feature, Handled, not_mine},
     records::{Record, require_own_id, set},
     rights::{Rights, Role, Roles, Verdict},
     shared::View,
     txn::ApplyTxn,
 };
 use crate::{
-    command::{AddedCommand, Command, is_bcrypt},
+    command::{LogCommand, is_bcrypt},
     key_error::KeyError,
     level::{BCRYPT_LEVEL, DEDICATED_LEVEL, SAFEGUARDS_LEVEL, USERS_LEVEL, V2_LEVEL},
     refuse::precondition,
@@ -166,32 +166,31 @@ impl Access {
 }
 
 impl Feature for Access {
-    fn apply(&mut self, txn: &mut ApplyTxn<'_>, command: Command) -> Handled {
+    fn apply(&mut self, txn: &mut ApplyTxn<'_>, command: LogCommand) -> Handled {
         match command {
-            Command::Users { change } => Handled::Answered(change::apply(&mut txn.with(self), *change)),
-            other => Handled::Passed(other),
+            LogCommand::Users { change } => Handled::Answered(change::apply(&mut txn.with(self), *change)),
+            LogCommand::EndLogin { request } => {
+                Handled::Answered(logouts::end(&mut txn.with(self), &request))
+            }
+            other => not_mine(&other),
         }
     }
 
-    fn authorize_command(&self, view: &View<'_>, rights: &Rights<'_>, command: &Command) -> Option<Verdict> {
-        let Command::Users { change } = command else { return None };
+    fn authorize_command(
+        &self,
+        view: &View<'_>,
+        rights: &Rights<'_>,
+        command: &LogCommand,
+    ) -> Option<Verdict> {
+        let LogCommand::Users { change } = command else { return None };
         let Change::SetPassword(new) = &**change else { return None };
 
         (view.level >= SAFEGUARDS_LEVEL && is_own_password(rights, new)).then(|| rights.user())
     }
 
-    fn audit(&self, command: &Command, _: bool) -> Option<String> {
-        let Command::Users { change } = command else { return None };
+    fn audit(&self, command: &LogCommand, _: bool) -> Option<String> {
+        let LogCommand::Users { change } = command else { return None };
         Some(audit::users(change))
-    }
-
-    fn apply_added(
-        &mut self,
-        txn: &mut ApplyTxn<'_>,
-        command: Box<AddedCommand>,
-    ) -> Handled<Box<AddedCommand>> {
-        let AddedCommand::EndLogin(request) = &*command else { return Handled::Passed(command) };
-        Handled::Answered(logouts::end(&mut txn.with(self), request))
     }
 
     fn downgrade_blocker(&self, view: &View<'_>, level: u32) -> Option<pb::Refusal> {

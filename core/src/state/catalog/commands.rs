@@ -5,7 +5,7 @@ use super::{
     segment, statistics, tenants, ticks, timestamps,
 };
 use crate::{
-    command::level_of,
+    command,
     level::{TICKS_LEVEL, TIMESTAMPS_LEVEL},
     refuse::{invalid, precondition},
     state::feature::{Outcome, done},
@@ -14,10 +14,10 @@ use crate::{
 use pb::{client_reply::Body, client_request::Body as Request};
 use quorate_proto::{
     v1 as pb,
-    v2::{self, added_request::Body as Added},
+    v2::{self, added_request::Body as RequestV2},
 };
 
-/// Carries out the request of a [`Command::Catalog`](crate::command::Command::Catalog).
+/// Carries out the request of a [`LogCommand::Catalog`](crate::command::LogCommand::Catalog).
 pub(crate) fn change(txn: &mut Txn<'_>, request: pb::ClientRequest, at: Timestamp) -> Outcome {
     // The level may have been lowered since the leader proposed this command.
     if txn.level() < TIMESTAMPS_LEVEL {
@@ -26,7 +26,7 @@ pub(crate) fn change(txn: &mut Txn<'_>, request: pb::ClientRequest, at: Timestam
             txn.level()
         )));
     }
-    if level_of(&request) == TICKS_LEVEL {
+    if command::catalog::level(&request) == TICKS_LEVEL {
         txn.view().require_level(TICKS_LEVEL)?;
     }
 
@@ -53,23 +53,23 @@ pub(crate) fn change(txn: &mut Txn<'_>, request: pb::ClientRequest, at: Timestam
 }
 
 /// Like [`change`], for a request of `quorate.v2`.
-pub(crate) fn change_added(txn: &mut Txn<'_>, request: &v2::AddedRequest, now: Timestamp) -> Outcome {
+pub(crate) fn change_v2(txn: &mut Txn<'_>, request: &v2::AddedRequest, now: Timestamp) -> Outcome {
     timestamps::cover(txn, now);
 
     match &request.body {
-        Some(Added::Join(request)) => return participants::join(txn, request, now),
-        Some(Added::ReportChannel(request)) => return channels::report(txn, request, now),
-        Some(Added::ReplaceSegments(request)) => {
+        Some(RequestV2::Join(request)) => return participants::join(txn, request, now),
+        Some(RequestV2::ReportChannel(request)) => return channels::report(txn, request, now),
+        Some(RequestV2::ReplaceSegments(request)) => {
             let segments = vec![places::replace(txn, request)?];
             return Ok(Body::ListSegments(pb::ListSegmentsReply { segments, more: false }));
         }
-        Some(Added::ConfigureTicks(request)) => ticks::configure(txn, request),
-        Some(Added::Load(request)) => places::load(txn, request)?,
-        Some(Added::Release(request)) => places::release(txn, request)?,
-        Some(Added::ReportCopies(request)) => places::report(txn, request)?,
-        Some(Added::DrainQueryNode(request)) => places::drain(txn, request)?,
-        Some(Added::DeleteSegment(request)) => places::delete(txn, request)?,
-        Some(Added::ForgetGarbage(request)) => places::forget_garbage(txn, request)?,
+        Some(RequestV2::ConfigureTicks(request)) => ticks::configure(txn, request),
+        Some(RequestV2::Load(request)) => places::load(txn, request)?,
+        Some(RequestV2::Release(request)) => places::release(txn, request)?,
+        Some(RequestV2::ReportCopies(request)) => places::report(txn, request)?,
+        Some(RequestV2::DrainQueryNode(request)) => places::drain(txn, request)?,
+        Some(RequestV2::DeleteSegment(request)) => places::delete(txn, request)?,
+        Some(RequestV2::ForgetGarbage(request)) => places::forget_garbage(txn, request)?,
         _ => return Err(invalid("body is of no request that changes the catalog".to_owned())),
     }
 

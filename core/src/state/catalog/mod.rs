@@ -29,13 +29,13 @@ pub(super) use timestamps::TimestampBound;
 
 use super::{
     RecordKey,
-    feature::{AddedOutcome, Feature, Handled, Outcome, Restore, RestoreStep, Timers},
+    feature::{AddedOutcome, Feature, Handled, Outcome, Restore, RestoreStep, Timers, not_mine},
     rights::{Rights, Verdict},
     shared::View,
     txn::ApplyTxn,
 };
 use crate::{
-    command::{AddedCommand, Command, FullKind, ProposalKind},
+    command::{LogCommand, Purpose},
     level::{TICKS_LEVEL, TIMESTAMPS_LEVEL, V2_LEVEL},
     refuse::precondition,
     types::{ClusterTime, ParticipantId, Timestamp},
@@ -73,16 +73,28 @@ pub(crate) struct Tables {
 pub(crate) type Txn<'a> = ApplyTxn<'a, &'a mut Tables>;
 
 impl Feature for Tables {
-    fn apply(&mut self, txn: &mut ApplyTxn<'_>, command: Command) -> Handled {
+    fn apply(&mut self, txn: &mut ApplyTxn<'_>, command: LogCommand) -> Handled {
         let txn = &mut txn.with(self);
 
         match command {
-            Command::Catalog { request, at } => {
+            LogCommand::Catalog { request, at } => {
                 return Handled::Answered(commands::change(txn, *request, at));
             }
-            Command::CleanCatalog => collection::clean(txn),
-            Command::RaiseTimestampBound { until_ms } => timestamps::raise(txn, until_ms),
-            other => return Handled::Passed(other),
+            LogCommand::CatalogV2 { request, at } => {
+                return Handled::Answered(commands::change_v2(txn, &request, at));
+            }
+            LogCommand::CleanCatalog => collection::clean(txn),
+            LogCommand::RaiseTimestampBound { until_ms } => timestamps::raise(txn, until_ms),
+            LogCommand::PublishTicks { proxies, writers } => {
+                timestamps::cover(txn, Timestamp(proxies));
+                ticks::publish(txn, proxies, writers);
+            }
+            LogCommand::TendCatalog => {
+                channels::balance(txn);
+                statistics::forget_departed(txn);
+            }
+            LogCommand::PlaceSegments => places::search(txn),
+            other => not_mine(&other),
         }
         Handled::Done
     }
@@ -105,7 +117,7 @@ impl Feature for Tables {
         })
     }
 
-    fn authorize_command(&self, _: &View<'_>, rights: &Rights<'_>, command: &Command) -> Option<Verdict> {
+    fn authorize_command(&self, _: &View<'_>, rights: &Rights<'_>, command: &LogCommand) -> Option<Verdict> {
         permissions::authorize_command(rights, command)
     }
 
@@ -113,34 +125,8 @@ impl Feature for Tables {
         permissions::authorize_request(rights, request)
     }
 
-    fn audit(&self, command: &Command, _: bool) -> Option<String> {
-        let Command::Catalog { request, .. } = command else { return None };
-        permissions::audit_request(request.body.as_ref()?)
-    }
-
-    fn apply_added(
-        &mut self,
-        txn: &mut ApplyTxn<'_>,
-        command: Box<AddedCommand>,
-    ) -> Handled<Box<AddedCommand>> {
-        let txn = &mut txn.with(self);
-
-        match *command {
-            AddedCommand::Catalog { ref request, at } => {
-                return Handled::Answered(commands::change_added(txn, request, at));
-            }
-            AddedCommand::PublishTicks { proxies, writers } => {
-                timestamps::cover(txn, Timestamp(proxies));
-                ticks::publish(txn, proxies, writers);
-            }
-            AddedCommand::TendCatalog => {
-                channels::balance(txn);
-                statistics::forget_departed(txn);
-            }
-            AddedCommand::PlaceSegments => places::search(txn),
-            _ => return Handled::Passed(command),
-        }
-        Handled::Done
+    fn audit(&self, command: &LogCommand, _: bool) -> Option<String> {
+        permissions::audit(command)
     }
 
     fn query_added(
@@ -165,15 +151,6 @@ impl Feature for Tables {
         }))
     }
 
-    fn authorize_added_command(
-        &self,
-        _: &View<'_>,
-        rights: &Rights<'_>,
-        command: &AddedCommand,
-    ) -> Option<Verdict> {
-        permissions::authorize_added_command(rights, command)
-    }
-
     fn authorize_added_request(
         &self,
         _: &View<'_>,
@@ -183,23 +160,17 @@ impl Feature for Tables {
         permissions::authorize_added_request(rights, request)
     }
 
-    fn audit_added(&self, command: &AddedCommand) -> Option<String> {
-        let AddedCommand::Catalog { request, .. } = command else { return None };
-        permissions::audit_added(request.body.as_ref()?)
-    }
-
     fn poll_timers(&self, view: &View<'_>, timers: &mut Timers<'_>) {
         if view.write_level() >= V2_LEVEL {
-            timers.poll(FullKind::TendCatalog, || {
+            timers.poll(Purpose::TendCatalog, || {
                 let is_due = channels::is_due(&self.channels) || !self.catalog.departed.is_empty();
-                is_due.then_some(AddedCommand::TendCatalog)
+                is_due.then_some(LogCommand::TendCatalog)
             });
-            timers.poll(FullKind::PlaceSegments, || {
-                places::is_due(&self.places).then_some(AddedCommand::PlaceSegments)
+            timers.poll(Purpose::PlaceSegments, || {
+                places::is_due(&self.places).then_some(LogCommand::PlaceSegments)
             });
         }
-        timers
-            .poll(ProposalKind::CleanCatalog, || self.catalog.has_dropped().then_some(Command::CleanCatalog));
+        timers.poll(Purpose::CleanCatalog, || self.catalog.has_dropped().then_some(LogCommand::CleanCatalog));
     }
 
     fn lease_expired(&mut self, txn: &mut ApplyTxn<'_>, lease: &pb::Lease) {

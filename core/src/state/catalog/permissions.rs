@@ -1,7 +1,7 @@
 //! The right that each request about the catalog needs, and its line in the audit log.
 
 use crate::{
-    command::{AddedCommand, Command},
+    command::LogCommand,
     state::{
         Area,
         rights::{
@@ -11,16 +11,19 @@ use crate::{
     },
 };
 use pb::{client_request::Body as Request, define_request::Definition};
-use quorate_proto::{v1 as pb, v2::added_request::Body as Added};
+use quorate_proto::{v1 as pb, v2::added_request::Body as RequestV2};
 
-pub(crate) fn authorize_command(rights: &Rights<'_>, command: &Command) -> Option<Verdict> {
-    let Command::Catalog { request, .. } = command else { return None };
-
-    Some(match request.body {
-        Some(Request::Configure(_)) => rights.area(Write, Area::Configuration),
-        Some(Request::AllocateIds(_)) => rights.area(Write, Area::Timestamps),
-        _ => rights.area(Write, Area::Collections),
-    })
+pub(crate) fn authorize_command(rights: &Rights<'_>, command: &LogCommand) -> Option<Verdict> {
+    let area = match command {
+        LogCommand::Catalog { request, .. } => match request.body {
+            Some(Request::Configure(_)) => Area::Configuration,
+            Some(Request::AllocateIds(_)) => Area::Timestamps,
+            _ => Area::Collections,
+        },
+        LogCommand::CatalogV2 { .. } => Area::Collections,
+        _ => return None,
+    };
+    Some(rights.area(Write, area))
 }
 
 pub(crate) fn authorize_request(rights: &Rights<'_>, request: &Request) -> Option<Verdict> {
@@ -45,42 +48,45 @@ pub(crate) fn authorize_request(rights: &Rights<'_>, request: &Request) -> Optio
     })
 }
 
-pub(crate) fn authorize_added_command(rights: &Rights<'_>, command: &AddedCommand) -> Option<Verdict> {
-    matches!(command, AddedCommand::Catalog { .. }).then(|| rights.area(Write, Area::Collections))
-}
-
-pub(crate) fn authorize_added_request(rights: &Rights<'_>, request: &Added) -> Option<Verdict> {
+pub(crate) fn authorize_added_request(rights: &Rights<'_>, request: &RequestV2) -> Option<Verdict> {
     Some(match request {
-        Added::ParticipantHeartbeat(_) => rights.area(Write, Area::Collections),
-        Added::ListChannels(_)
-        | Added::GetTicks(_)
-        | Added::Describe(_)
-        | Added::GetSegment(_)
-        | Added::ListQueryNodes(_)
-        | Added::GetRoutes(_)
-        | Added::ListGarbage(_) => rights.area(Read, Area::Collections),
+        RequestV2::ParticipantHeartbeat(_) => rights.area(Write, Area::Collections),
+        RequestV2::ListChannels(_)
+        | RequestV2::GetTicks(_)
+        | RequestV2::Describe(_)
+        | RequestV2::GetSegment(_)
+        | RequestV2::ListQueryNodes(_)
+        | RequestV2::GetRoutes(_)
+        | RequestV2::ListGarbage(_) => rights.area(Read, Area::Collections),
         _ => return None,
     })
 }
 
-/// Like [`audit_request`].
-pub(crate) fn audit_added(request: &Added) -> Option<String> {
+pub(crate) fn audit(command: &LogCommand) -> Option<String> {
+    match command {
+        LogCommand::Catalog { request, .. } => audit_request(request.body.as_ref()?),
+        LogCommand::CatalogV2 { request, .. } => audit_request_v2(request.body.as_ref()?),
+        _ => None,
+    }
+}
+
+fn audit_request_v2(request: &RequestV2) -> Option<String> {
     Some(match request {
-        Added::Join(it) => format!("register participant {}", it.name),
-        Added::ConfigureTicks(_) => "configure ticks".to_owned(),
-        Added::Load(it) => format!("load collection {}", it.collection),
-        Added::Release(it) => format!("release collection {}", it.collection),
-        Added::DrainQueryNode(it) => {
+        RequestV2::Join(it) => format!("register participant {}", it.name),
+        RequestV2::ConfigureTicks(_) => "configure ticks".to_owned(),
+        RequestV2::Load(it) => format!("load collection {}", it.collection),
+        RequestV2::Release(it) => format!("release collection {}", it.collection),
+        RequestV2::DrainQueryNode(it) => {
             format!("{} query node {}", if it.undo { "open" } else { "drain" }, it.participant)
         }
-        Added::ReplaceSegments(it) => format!("replace segments {:?}", it.segments),
-        Added::DeleteSegment(it) => format!("delete segment {}", it.id),
+        RequestV2::ReplaceSegments(it) => format!("replace segments {:?}", it.segments),
+        RequestV2::DeleteSegment(it) => format!("delete segment {}", it.id),
         _ => return None,
     })
 }
 
 /// The audit line for a request, if it gets one.
-pub(crate) fn audit_request(request: &Request) -> Option<String> {
+fn audit_request(request: &Request) -> Option<String> {
     Some(match request {
         Request::CreateCollection(it) => format!("create collection {}", it.name),
         Request::DropCollection(it) => format!("drop collection {}", it.name),

@@ -9,13 +9,13 @@ mod sessions;
 
 use super::{
     RecordKey,
-    feature::{Feature, Handled, LeaseClaim, Restore, RestoreStep},
+    feature::{Feature, Handled, LeaseClaim, Restore, RestoreStep, not_mine},
     rights::{Rights, Verdict},
     shared::View,
     txn::ApplyTxn,
 };
 use crate::{
-    command::{AddedCommand, Command},
+    command::LogCommand,
     level::V2_LEVEL,
     mark::{self, CoverageMark},
     refuse::precondition,
@@ -44,35 +44,30 @@ impl Record for v2::LastBackup {
 }
 
 impl Feature for Tables {
-    fn apply(&mut self, txn: &mut ApplyTxn<'_>, command: Command) -> Handled {
+    fn apply(&mut self, txn: &mut ApplyTxn<'_>, command: LogCommand) -> Handled {
         match command {
-            Command::OpenSession { ttl_ms } => return Handled::Answered(sessions::open(txn, ttl_ms)),
-            Command::CloseSession { session } => return Handled::Answered(sessions::close(txn, session)),
-            Command::ChangeMembers { changes } => return Handled::Answered(members::change(txn, &changes)),
-            Command::RefuseChange { reason } => return Handled::Answered(Err(precondition(reason))),
-            Command::RaiseAlarm { alarm } => return Handled::Answered(alarms::raise(txn, alarm)),
-            Command::DisarmAlarm { node } => return Handled::Answered(alarms::disarm(txn, node)),
-            Command::ClearAlarm { node } => return Handled::Answered(alarms::clear(txn, node)),
+            LogCommand::OpenSession { ttl_ms } => return Handled::Answered(sessions::open(txn, ttl_ms)),
+            LogCommand::CloseSession { session } => return Handled::Answered(sessions::close(txn, session)),
+            LogCommand::ChangeMembers { changes } => {
+                return Handled::Answered(members::change(txn, &changes));
+            }
+            LogCommand::RefuseChange { reason } => return Handled::Answered(Err(precondition(reason))),
+            LogCommand::RaiseAlarm { alarm } => return Handled::Answered(alarms::raise(txn, alarm)),
+            LogCommand::DisarmAlarm { node } => return Handled::Answered(alarms::disarm(txn, node)),
+            LogCommand::ClearAlarm { node } => return Handled::Answered(alarms::clear(txn, node)),
 
-            Command::FoundMembers { members } => members::found(txn, &members),
-            Command::KnowMember { node, storage } => members::know(txn, node, storage),
-            Command::LeaveJoint => members::leave_joint(txn),
-            other => return Handled::Passed(other),
+            LogCommand::FoundMembers { members } => members::found(txn, &members),
+            LogCommand::KnowMember { node, storage } => members::know(txn, node, storage),
+            LogCommand::LeaveJoint => members::leave_joint(txn),
+            LogCommand::NoteBackup => {
+                let mut backup = v2::LastBackup::default();
+                backup.wall_ms = txn.wall_ms;
+                txn.with(self).put(&(), backup);
+                return Handled::Answered(Ok(done()));
+            }
+            other => not_mine(&other),
         }
         Handled::Done
-    }
-
-    fn apply_added(
-        &mut self,
-        txn: &mut ApplyTxn<'_>,
-        command: Box<AddedCommand>,
-    ) -> Handled<Box<AddedCommand>> {
-        let AddedCommand::NoteBackup = *command else { return Handled::Passed(command) };
-
-        let mut backup = v2::LastBackup::default();
-        backup.wall_ms = txn.wall_ms;
-        txn.with(self).put(&(), backup);
-        Handled::Answered(Ok(done()))
     }
 
     fn leave_level(&mut self, txn: &mut ApplyTxn<'_>, level: u32) {
@@ -81,7 +76,12 @@ impl Feature for Tables {
         }
     }
 
-    fn authorize_command(&self, view: &View<'_>, rights: &Rights<'_>, command: &Command) -> Option<Verdict> {
+    fn authorize_command(
+        &self,
+        view: &View<'_>,
+        rights: &Rights<'_>,
+        command: &LogCommand,
+    ) -> Option<Verdict> {
         permissions::authorize_command(view, rights, command)
     }
 
@@ -89,12 +89,12 @@ impl Feature for Tables {
         permissions::authorize_request(view, rights, request)
     }
 
-    fn audit(&self, command: &Command, _: bool) -> Option<String> {
+    fn audit(&self, command: &LogCommand, _: bool) -> Option<String> {
         permissions::audit(command)
     }
 
-    fn lease_claim(&self, command: &Command) -> Option<LeaseClaim> {
-        matches!(command, Command::OpenSession { .. }).then_some(LeaseClaim::Session)
+    fn lease_claim(&self, command: &LogCommand) -> Option<LeaseClaim> {
+        matches!(command, LogCommand::OpenSession { .. }).then_some(LeaseClaim::Session)
     }
 
     fn lease_expired(&mut self, txn: &mut ApplyTxn<'_>, lease: &pb::Lease) {

@@ -1,7 +1,7 @@
 //! The right that each request about masters or sessions needs, and its line in the audit log.
 
 use crate::{
-    command::Command,
+    command::LogCommand,
     state::{
         Area,
         rights::{Mode::Write, Rights, Verdict},
@@ -12,14 +12,18 @@ use crate::{
 use pb::client_request::Body as Request;
 use quorate_proto::v1 as pb;
 
-pub(crate) fn authorize_command(view: &View<'_>, rights: &Rights<'_>, command: &Command) -> Option<Verdict> {
+pub(crate) fn authorize_command(
+    view: &View<'_>,
+    rights: &Rights<'_>,
+    command: &LogCommand,
+) -> Option<Verdict> {
     Some(match command {
-        Command::OpenSession { .. } => rights.user(),
-        Command::CloseSession { session } => view.require_own_session(rights, *session),
-        Command::ChangeMembers { .. }
-        | Command::RefuseChange { .. }
-        | Command::HoldLevel { .. }
-        | Command::DisarmAlarm { .. } => rights.area(Write, Area::Members),
+        LogCommand::OpenSession { .. } => rights.user(),
+        LogCommand::CloseSession { session } => view.require_own_session(rights, *session),
+        LogCommand::ChangeMembers { .. }
+        | LogCommand::RefuseChange { .. }
+        | LogCommand::HoldLevel { .. }
+        | LogCommand::DisarmAlarm { .. } => rights.area(Write, Area::Members),
         _ => return None,
     })
 }
@@ -34,15 +38,15 @@ pub(crate) fn authorize_request(view: &View<'_>, rights: &Rights<'_>, request: &
     })
 }
 
-pub(crate) fn audit(command: &Command) -> Option<String> {
+pub(crate) fn audit(command: &LogCommand) -> Option<String> {
     Some(match command {
-        Command::ChangeMembers { changes } => {
+        LogCommand::ChangeMembers { changes } => {
             changes.iter().filter_map(member).collect::<Vec<_>>().join(", ")
         }
-        Command::HoldLevel { most: 0 } => "release the feature level".to_owned(),
-        Command::HoldLevel { most } => format!("hold the feature level at {most}"),
-        Command::DisarmAlarm { node: Some(node) } => format!("disarm the alarm of node {node}"),
-        Command::DisarmAlarm { node: None } => "disarm all alarms".to_owned(),
+        LogCommand::HoldLevel { most: 0 } => "release the feature level".to_owned(),
+        LogCommand::HoldLevel { most } => format!("hold the feature level at {most}"),
+        LogCommand::DisarmAlarm { node: Some(node) } => format!("disarm the alarm of node {node}"),
+        LogCommand::DisarmAlarm { node: None } => "disarm all alarms".to_owned(),
         _ => return None,
     })
 }

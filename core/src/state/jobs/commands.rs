@@ -11,83 +11,65 @@ use super::{
     tables::Txn,
 };
 use crate::{
-    command::{self, AddedCommand, Command},
+    command::{self, LogCommand},
     level::OPERATED_LEVEL,
     limits::DRAIN_DEADLINE_MS,
     refuse::invalid,
-    state::feature::{Handled, Outcome},
+    state::feature::{Handled, Outcome, not_mine},
     types::{ExecutorId, JobId},
 };
 use pb::{ExecutorDrain, change_registry_request::Change, client_reply::Body as Reply, client_request::Body};
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2};
 
-/// Applies a command, if it is about jobs or executors.
-pub(crate) fn apply(txn: &mut Txn<'_>, command: Command) -> Handled {
+/// Applies a command about jobs or executors.
+pub(crate) fn apply(txn: &mut Txn<'_>, command: LogCommand) -> Handled {
     Handled::Answered(match command {
-        Command::RegisterExecutor { request, ttl_ms, grace_ms } => {
+        LogCommand::RegisterExecutor { request, ttl_ms, grace_ms } => {
             let outcome = fleet::register(txn, request, ttl_ms, grace_ms);
             reconcile::run(txn);
             outcome
         }
-        Command::DeregisterExecutor { executor, incarnation } => {
+        LogCommand::DeregisterExecutor { executor, incarnation } => {
             let outcome = fleet::deregister(txn, executor, incarnation);
             reconcile::run(txn);
             outcome
         }
-        Command::RemoveExecutor { executor } => remove_executor(txn, executor),
-        Command::DrainExecutor { executor, drain, deadline_ms } => {
+        LogCommand::RemoveExecutor { executor } => remove_executor(txn, executor),
+        LogCommand::DrainExecutor { executor, drain, deadline_ms } => {
             drain_executor(txn, executor, drain, deadline_ms)
         }
-        Command::SubmitJob { id, specification } => submit_job(txn, id, specification),
-        Command::CancelJob { id, timeout_ms } => cancel_job(txn, &id, timeout_ms),
-        Command::DeleteJob { id } => job::delete(txn, &id),
-        Command::Jobs { request } => change(txn, *request),
+        LogCommand::SubmitJob { id, specification } => submit_job(txn, id, specification),
+        LogCommand::CancelJob { id, timeout_ms } => cancel_job(txn, &id, timeout_ms),
+        LogCommand::DeleteJob { id } => job::delete(txn, &id),
+        LogCommand::Jobs { request } => change(txn, *request),
+        LogCommand::ApplyJob { request, tail } => apply_job(txn, *request, tail.map(|tail| *tail)),
         other => return apply_internal(txn, other),
     })
 }
 
-/// Like [`apply`].
-pub(crate) fn apply_added(txn: &mut Txn<'_>, command: Box<AddedCommand>) -> Handled<Box<AddedCommand>> {
-    match *command {
-        AddedCommand::ApplyJob { request, tail } => {
-            let outcome = apply::apply_definition(txn, request, tail).map(Reply::JobChange);
-            if outcome.is_ok() {
-                reconcile::run(txn);
-            }
-            Handled::Answered(outcome)
-        }
-        AddedCommand::KnowExecutor { executor, incarnation, level } => {
-            if levels::record(txn, executor, incarnation, level) {
-                reconcile::run(txn);
-            }
-            Handled::Done
-        }
-        AddedCommand::ReportImages { executor, reports } => {
-            images::apply_reports(txn, executor, reports);
-            reconcile::run(txn);
-            Handled::Done
-        }
-        _ => Handled::Passed(command),
-    }
-}
-
 /// Applies a command that the leader has proposed by itself.
-fn apply_internal(txn: &mut Txn<'_>, command: Command) -> Handled {
+fn apply_internal(txn: &mut Txn<'_>, command: LogCommand) -> Handled {
     match command {
-        Command::ReportAttempts { executor, incarnation, reports } => {
+        LogCommand::ReportAttempts { executor, incarnation, reports } => {
             if !report::apply(txn, executor, incarnation, reports) {
                 return Handled::Done;
             }
         }
-        Command::AttemptRefused { executor, attempt } => attempts::refused(txn, executor, &attempt),
-        Command::StartRuns { runs } => runs.iter().for_each(|due| runs::come_due(txn, due)),
-        Command::Place => job_store::sweep(txn),
-        Command::ForceCancel { jobs } => job::force(txn, &jobs),
-        Command::ForgetJobs { jobs } => {
+        LogCommand::AttemptRefused { executor, attempt } => attempts::refused(txn, executor, &attempt),
+        LogCommand::StartRuns { runs } => runs.iter().for_each(|due| runs::come_due(txn, due)),
+        LogCommand::Place => job_store::sweep(txn),
+        LogCommand::ForceCancel { jobs } => job::force(txn, &jobs),
+        LogCommand::ForgetJobs { jobs } => {
             job::forget(txn, &jobs);
             return Handled::Done;
         }
-        other => return Handled::Passed(other),
+        LogCommand::KnowExecutor { executor, incarnation, level } => {
+            if !levels::record(txn, executor, incarnation, level) {
+                return Handled::Done;
+            }
+        }
+        LogCommand::ReportImages { executor, reports } => images::apply_reports(txn, executor, reports),
+        other => not_mine(&other),
     }
 
     reconcile::run(txn);
@@ -98,6 +80,12 @@ fn submit_job(txn: &mut Txn<'_>, id: Option<JobId>, specification: pb::JobSpecif
     let id = job::submit(txn, id, specification.into())?;
     reconcile::run(txn);
     job::reply(txn, &id)
+}
+
+fn apply_job(txn: &mut Txn<'_>, request: pb::ApplyJobRequest, tail: Option<v2::JobDefinition>) -> Outcome {
+    let change = apply::apply_definition(txn, request, tail)?;
+    reconcile::run(txn);
+    Ok(Reply::JobChange(change))
 }
 
 /// Cancels a job. If it has ended already, the answer is the job as it is.
@@ -127,7 +115,7 @@ fn remove_executor(txn: &mut Txn<'_>, id: ExecutorId) -> Outcome {
     Ok(Reply::RemoveExecutor(pb::RemoveExecutorReply {}))
 }
 
-/// Carries out a [`Command::Jobs`](crate::command::Command::Jobs).
+/// Carries out a [`LogCommand::Jobs`](crate::command::LogCommand::Jobs).
 fn change(txn: &mut Txn<'_>, request: pb::ClientRequest) -> Outcome {
     controller::require_level(&txn.view(), command::jobs::level(&request))?;
 

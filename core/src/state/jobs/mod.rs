@@ -59,7 +59,7 @@ use super::{
     txn::ApplyTxn,
 };
 use crate::{
-    command::{AddedCommand, Command, FullKind},
+    command::{LogCommand, Purpose},
     level::{EXTENDED_LEVEL, JOBS_LEVEL, OPERATED_LEVEL, PREEMPTION_LEVEL, SAFEGUARDS_LEVEL, V2_LEVEL},
     types::{ClusterTime, ExecutorId, LeaseId},
 };
@@ -73,7 +73,7 @@ use quorate_proto::{
 };
 
 impl Feature for Tables {
-    fn apply(&mut self, txn: &mut ApplyTxn<'_>, command: Command) -> Handled {
+    fn apply(&mut self, txn: &mut ApplyTxn<'_>, command: LogCommand) -> Handled {
         commands::apply(&mut txn.with(self), command)
     }
 
@@ -111,7 +111,12 @@ impl Feature for Tables {
         })
     }
 
-    fn authorize_command(&self, view: &View<'_>, rights: &Rights<'_>, command: &Command) -> Option<Verdict> {
+    fn authorize_command(
+        &self,
+        view: &View<'_>,
+        rights: &Rights<'_>,
+        command: &LogCommand,
+    ) -> Option<Verdict> {
         permissions::authorize_command(self, view, rights, command)
     }
 
@@ -119,16 +124,8 @@ impl Feature for Tables {
         permissions::authorize_request(self, view, rights, request)
     }
 
-    fn audit(&self, command: &Command, _: bool) -> Option<String> {
+    fn audit(&self, command: &LogCommand, _: bool) -> Option<String> {
         permissions::audit(command)
-    }
-
-    fn apply_added(
-        &mut self,
-        txn: &mut ApplyTxn<'_>,
-        command: Box<AddedCommand>,
-    ) -> Handled<Box<AddedCommand>> {
-        commands::apply_added(&mut txn.with(self), command)
     }
 
     fn query_added(
@@ -148,16 +145,6 @@ impl Feature for Tables {
         self.add_tails(reply, tail);
     }
 
-    fn authorize_added_command(
-        &self,
-        _: &View<'_>,
-        rights: &Rights<'_>,
-        command: &AddedCommand,
-    ) -> Option<Verdict> {
-        let AddedCommand::ApplyJob { request, .. } = command else { return None };
-        Some(permissions::may_apply_given(rights, &request.id, request.specification.as_ref()))
-    }
-
     fn authorize_added_request(
         &self,
         view: &View<'_>,
@@ -167,21 +154,16 @@ impl Feature for Tables {
         permissions::authorize_added_request(self, view, rights, request)
     }
 
-    fn audit_added(&self, command: &AddedCommand) -> Option<String> {
-        let AddedCommand::ApplyJob { request, .. } = command else { return None };
-        Some(format!("apply job {}", request.id))
-    }
-
     fn poll_timers(&self, view: &View<'_>, timers: &mut Timers<'_>) {
         timers::poll(self, view, timers);
     }
 
-    fn next_deadline(&self, view: &View<'_>, is_free: &dyn Fn(FullKind) -> bool) -> Option<ClusterTime> {
+    fn next_deadline(&self, view: &View<'_>, is_free: &dyn Fn(Purpose) -> bool) -> Option<ClusterTime> {
         timers::next_deadline(self, view, is_free)
     }
 
-    fn lease_claim(&self, command: &Command) -> Option<LeaseClaim> {
-        let Command::RegisterExecutor { request, .. } = command else { return None };
+    fn lease_claim(&self, command: &LogCommand) -> Option<LeaseClaim> {
+        let LogCommand::RegisterExecutor { request, .. } = command else { return None };
 
         let ended = self.fleet.get(ExecutorId(request.ended_executor));
         let replaces =

@@ -7,7 +7,7 @@ use super::{
     tables::Tables,
 };
 use crate::{
-    command::Command,
+    command::LogCommand,
     level::{DEDICATED_LEVEL, EXTENDED_LEVEL},
     offer,
     state::{
@@ -23,23 +23,30 @@ use crate::{
 use pb::client_request::Body as Request;
 use quorate_proto::{etcd::prefix_end, v1 as pb, v2::added_request::Body as AddedRequest};
 
-/// Checks the rights for a command; `None` if it is not this feature's.
+/// Checks the rights for a command; `None` if only root may send it.
 pub(crate) fn authorize_command(
     tables: &Tables,
     view: &View<'_>,
     rights: &Rights<'_>,
-    command: &Command,
+    command: &LogCommand,
 ) -> Option<Verdict> {
     Some(match command {
-        Command::RegisterExecutor { request, .. } => may_claim(view, rights, &request.labels)
+        LogCommand::RegisterExecutor { request, .. } => may_claim(view, rights, &request.labels)
             .and_then(|()| has_registered(tables, view, rights, request.ended_executor)),
-        Command::DeregisterExecutor { executor, .. } => may_execute(tables, view, rights, executor.0),
-        Command::RemoveExecutor { .. } | Command::DrainExecutor { .. } => rights.area(Write, Area::Executors),
-        Command::SubmitJob { id: None, .. } => rights.area(Write, Area::Jobs),
-        Command::SubmitJob { id: Some(id), .. } | Command::DeleteJob { id } => rights.job(Write, id.as_str()),
+        LogCommand::DeregisterExecutor { executor, .. } => may_execute(tables, view, rights, executor.0),
+        LogCommand::RemoveExecutor { .. } | LogCommand::DrainExecutor { .. } => {
+            rights.area(Write, Area::Executors)
+        }
+        LogCommand::SubmitJob { id: None, .. } => rights.area(Write, Area::Jobs),
+        LogCommand::SubmitJob { id: Some(id), .. } | LogCommand::DeleteJob { id } => {
+            rights.job(Write, id.as_str())
+        }
         // The answer is the job, with its environment.
-        Command::CancelJob { id, .. } => rights.job(Write, id.as_str()).and(rights.job(Read, id.as_str())),
-        Command::Jobs { request } => authorize_request(tables, view, rights, request.body.as_ref()?)?,
+        LogCommand::CancelJob { id, .. } => rights.job(Write, id.as_str()).and(rights.job(Read, id.as_str())),
+        LogCommand::ApplyJob { request, .. } => {
+            may_apply_given(rights, &request.id, request.specification.as_ref())
+        }
+        LogCommand::Jobs { request } => authorize_request(tables, view, rights, request.body.as_ref()?)?,
         _ => return None,
     })
 }
@@ -129,11 +136,7 @@ fn may_apply(rights: &Rights<'_>, id: &str, specification: Option<SpecificationR
 }
 
 /// [`may_apply`] for the specification of a request.
-pub(crate) fn may_apply_given(
-    rights: &Rights<'_>,
-    id: &str,
-    given: Option<&pb::JobSpecification>,
-) -> Verdict {
+fn may_apply_given(rights: &Rights<'_>, id: &str, given: Option<&pb::JobSpecification>) -> Verdict {
     let given = given.cloned().map(Specification::from);
     may_apply(rights, id, given.as_ref().map(Specification::borrowed))
 }
@@ -211,26 +214,29 @@ fn has_registered(tables: &Tables, view: &View<'_>, rights: &Rights<'_>, executo
 }
 
 /// The audit line of a command, if it has one.
-pub(crate) fn audit(command: &Command) -> Option<String> {
+pub(crate) fn audit(command: &LogCommand) -> Option<String> {
     Some(match command {
-        Command::SubmitJob { id, .. } => format!("submit job {}", id.as_ref().map_or("", |id| id.as_str())),
-        Command::CancelJob { id, .. } => format!("cancel job {id}"),
-        Command::DeleteJob { id } => format!("delete job {id}"),
-        Command::RegisterExecutor { request, .. } => {
+        LogCommand::SubmitJob { id, .. } => {
+            format!("submit job {}", id.as_ref().map_or("", |id| id.as_str()))
+        }
+        LogCommand::CancelJob { id, .. } => format!("cancel job {id}"),
+        LogCommand::DeleteJob { id } => format!("delete job {id}"),
+        LogCommand::RegisterExecutor { request, .. } => {
             format!("register executor {} at {}", request.name, request.address)
         }
-        Command::DeregisterExecutor { executor, .. } => format!("deregister executor {executor}"),
-        Command::RemoveExecutor { executor } => format!("remove executor {executor}"),
-        Command::DrainExecutor { executor, drain: pb::ExecutorDrain::Unspecified, .. } => {
+        LogCommand::DeregisterExecutor { executor, .. } => format!("deregister executor {executor}"),
+        LogCommand::RemoveExecutor { executor } => format!("remove executor {executor}"),
+        LogCommand::DrainExecutor { executor, drain: pb::ExecutorDrain::Unspecified, .. } => {
             format!("undrain executor {executor}")
         }
-        Command::DrainExecutor { executor, .. } => format!("drain executor {executor}"),
-        Command::Jobs { request } => audit_request(request.body.as_ref()?)?,
+        LogCommand::DrainExecutor { executor, .. } => format!("drain executor {executor}"),
+        LogCommand::ApplyJob { request, .. } => format!("apply job {}", request.id),
+        LogCommand::Jobs { request } => audit_request(request.body.as_ref()?)?,
         _ => return None,
     })
 }
 
-/// The audit line of a request that travels in a `Command::Jobs`.
+/// The audit line of a request that travels in a `LogCommand::Jobs`.
 fn audit_request(request: &Request) -> Option<String> {
     use pb::{JobAction, change_registry_request::Change};
     Some(match request {

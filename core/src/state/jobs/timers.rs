@@ -3,7 +3,7 @@
 use super::{lifecycle::versions, tables::Tables};
 use crate::{
     calendar,
-    command::{Command, FullKind, ProposalKind},
+    command::{LogCommand, Purpose},
     level::OPERATED_LEVEL,
     limits::{CANCEL_MARGIN_MS, CANCEL_TIMEOUT_MS, DUE_RUNS, piece},
     mark::{self, CoverageMark},
@@ -16,23 +16,23 @@ use quorate_proto::v1 as pb;
 pub(crate) fn poll(tables: &Tables, view: &View<'_>, timers: &mut Timers<'_>) {
     let Timers { time, wall_ms, .. } = *timers;
 
-    timers.poll(ProposalKind::ForceCancel, || {
+    timers.poll(Purpose::ForceCancel, || {
         let jobs = tables.overdue_cancels(time);
         mark::hit_if(!jobs.is_empty(), CoverageMark::CancelOverdue);
-        (!jobs.is_empty()).then_some(Command::ForceCancel { jobs })
+        (!jobs.is_empty()).then_some(LogCommand::ForceCancel { jobs })
     });
-    timers.poll(ProposalKind::Forget, || {
+    timers.poll(Purpose::Forget, || {
         let jobs = tables.forgettable_jobs(view, time);
-        (!jobs.is_empty()).then_some(Command::ForgetJobs { jobs })
+        (!jobs.is_empty()).then_some(LogCommand::ForgetJobs { jobs })
     });
-    timers.poll(ProposalKind::Runs, || {
+    timers.poll(Purpose::Runs, || {
         let runs = tables.due_runs(wall_ms);
-        (!runs.is_empty()).then_some(Command::StartRuns { runs })
+        (!runs.is_empty()).then_some(LogCommand::StartRuns { runs })
     });
-    timers.poll(ProposalKind::Place, || {
+    timers.poll(Purpose::Place, || {
         let can_place = tables.can_place(view, time);
         mark::hit_if(can_place, CoverageMark::PlaceProposed);
-        can_place.then_some(Command::Place)
+        can_place.then_some(LogCommand::Place)
     });
 }
 
@@ -40,12 +40,12 @@ pub(crate) fn poll(tables: &Tables, view: &View<'_>, timers: &mut Timers<'_>) {
 pub(crate) fn next_deadline(
     tables: &Tables,
     view: &View<'_>,
-    is_free: &dyn Fn(FullKind) -> bool,
+    is_free: &dyn Fn(Purpose) -> bool,
 ) -> Option<ClusterTime> {
     let deadlines = [
-        is_free(ProposalKind::Place.into()).then(|| tables.next_backoff(view)),
-        is_free(ProposalKind::ForceCancel.into()).then(|| tables.next_cancel_deadline()),
-        is_free(ProposalKind::Forget.into()).then(|| tables.next_forgettable(view)),
+        is_free(Purpose::Place).then(|| tables.next_backoff(view)),
+        is_free(Purpose::ForceCancel).then(|| tables.next_cancel_deadline()),
+        is_free(Purpose::Forget).then(|| tables.next_forgettable(view)),
     ];
     deadlines.into_iter().flatten().flatten().min()
 }

@@ -11,14 +11,14 @@ mod read;
 pub use read::KeyStatus;
 
 use super::{
-    feature::{Feature, Handled, Outcome, Restore, RestoreStep},
+    feature::{Feature, Handled, Outcome, Restore, RestoreStep, not_mine},
     rights::{Rights, Verdict},
     shared::View,
     store::{Needed, range::Budget},
     txn::ApplyTxn,
 };
 use crate::{
-    command::{AddedCommand, Command, Expected},
+    command::{Expected, LogCommand},
     level::{EARLY_RENEWALS_LEVEL, KEYS_LEVEL, LARGE_REQUESTS_LEVEL, MEMBER_QUOTA_ALARMS_LEVEL, V2_LEVEL},
     limits::{FREED_CHANGES, piece},
     refuse::precondition,
@@ -42,15 +42,15 @@ pub(crate) type Txn<'a> = ApplyTxn<'a, &'a mut Tables>;
 
 impl Tables {
     /// The versions whose values must come from the files before this command is applied.
-    pub(crate) fn cold_versions(&self, view: &View<'_>, command: &Command) -> Vec<Needed> {
+    pub(crate) fn cold_versions(&self, view: &View<'_>, command: &LogCommand) -> Vec<Needed> {
         let store = view.user_keys;
-        match command.bare() {
-            Command::CompareAndSet { key, expected, .. } => {
+        match command {
+            LogCommand::CompareAndSet { key, expected, .. } => {
                 let expected = if let Expected::Value(value) = expected { Some(value.clone()) } else { None };
                 let cold = store.get(key).filter(|version| store.values.is_cold(version));
                 Vec::from_iter(cold.map(|version| Needed { version: version.clone(), expected }))
             }
-            Command::Keys { request, once } if let Some(Call::Txn(txn)) = &request.call => {
+            LogCommand::Keys { request, once } if let Some(Call::Txn(txn)) = &request.call => {
                 calls::cold_versions(self, view, txn, *once)
             }
             _ => Vec::new(),
@@ -59,25 +59,35 @@ impl Tables {
 }
 
 impl Feature for Tables {
-    fn apply(&mut self, txn: &mut ApplyTxn<'_>, command: Command) -> Handled {
+    fn apply(&mut self, txn: &mut ApplyTxn<'_>, command: LogCommand) -> Handled {
         let txn = &mut txn.with(self);
 
         match command {
-            Command::Put { key, value } => Handled::Answered(plain::put(txn, &key, &value)),
-            Command::Delete { key } => Handled::Answered(plain::delete(txn.user_keys_mut(), &key)),
-            Command::CompareAndSet { key, expected, value } => {
+            LogCommand::Put { key, value } => Handled::Answered(plain::put(txn, &key, &value)),
+            LogCommand::Delete { key } => Handled::Answered(plain::delete(txn.user_keys_mut(), &key)),
+            LogCommand::CompareAndSet { key, expected, value } => {
                 Handled::Answered(plain::compare_and_set(txn, &key, &expected, &value))
             }
-            Command::Keys { request, .. } => Handled::Answered(calls::change(txn, *request)),
-            Command::ExpireKeyLeases => {
+            LogCommand::Keys { request, .. } => Handled::Answered(calls::change(txn, *request)),
+            LogCommand::ExpireKeyLeases => {
                 leases::expire(txn);
                 Handled::Done
             }
-            Command::CompactKeys { revision } => {
+            LogCommand::CompactKeys { revision } => {
                 txn.user_keys_mut().compact(revision, piece(FREED_CHANGES));
                 Handled::Done
             }
-            other => Handled::Passed(other),
+            LogCommand::PutBatch { batch } => Handled::Answered(batch::apply(txn, &batch)),
+            LogCommand::FreeCompacted => {
+                let changed = txn.user_keys_mut().free_compacted(piece(FREED_CHANGES));
+                let revision = txn.user_keys().revision().signed();
+                Handled::Answered(Ok(Reply::Keys(pb::KeysReply { revision, changed, ..Default::default() })))
+            }
+            LogCommand::RenewKeyLeases { ids, early } => {
+                leases::renew_for_leader(txn, &ids, early);
+                Handled::Done
+            }
+            other => not_mine(&other),
         }
     }
 
@@ -96,7 +106,12 @@ impl Feature for Tables {
         })
     }
 
-    fn authorize_command(&self, view: &View<'_>, rights: &Rights<'_>, command: &Command) -> Option<Verdict> {
+    fn authorize_command(
+        &self,
+        view: &View<'_>,
+        rights: &Rights<'_>,
+        command: &LogCommand,
+    ) -> Option<Verdict> {
         permissions::authorize_command(view, rights, command)
     }
 
@@ -104,46 +119,8 @@ impl Feature for Tables {
         permissions::authorize_request(view, rights, request)
     }
 
-    fn audit(&self, command: &Command, with_keys: bool) -> Option<String> {
+    fn audit(&self, command: &LogCommand, with_keys: bool) -> Option<String> {
         permissions::audit(command, with_keys)
-    }
-
-    fn apply_added(
-        &mut self,
-        txn: &mut ApplyTxn<'_>,
-        command: Box<AddedCommand>,
-    ) -> Handled<Box<AddedCommand>> {
-        match &*command {
-            AddedCommand::PutBatch(puts) => Handled::Answered(batch::apply(&mut txn.with(self), puts)),
-            AddedCommand::FreeCompacted => {
-                let changed = txn.user_keys_mut().free_compacted(piece(FREED_CHANGES));
-                let revision = txn.user_keys().revision().signed();
-                Handled::Answered(Ok(Reply::Keys(pb::KeysReply { revision, changed, ..Default::default() })))
-            }
-            AddedCommand::RenewKeyLeases { ids, early } => {
-                leases::renew_for_leader(&mut txn.with(self), ids, *early);
-                Handled::Done
-            }
-            _ => Handled::Passed(command),
-        }
-    }
-
-    fn authorize_added_command(
-        &self,
-        view: &View<'_>,
-        rights: &Rights<'_>,
-        command: &AddedCommand,
-    ) -> Option<Verdict> {
-        match command {
-            AddedCommand::PutBatch(puts) => Some(batch::authorize(view.user_keys, rights, puts)),
-            AddedCommand::FreeCompacted => Some(rights.root()),
-            _ => None,
-        }
-    }
-
-    fn audit_added(&self, command: &AddedCommand) -> Option<String> {
-        let AddedCommand::PutBatch(puts) = command else { return None };
-        Some(batch::audit(puts))
     }
 
     fn downgrade_blocker(&self, view: &View<'_>, level: u32) -> Option<pb::Refusal> {

@@ -1,7 +1,8 @@
 //! The right that each request about keys needs, and its line in the audit log.
 
+use super::batch;
 use crate::{
-    command::Command,
+    command::LogCommand,
     state::{
         Area,
         rights::{
@@ -20,11 +21,17 @@ use quorate_proto::{
     v1 as pb,
 };
 
-pub(crate) fn authorize_command(view: &View<'_>, rights: &Rights<'_>, command: &Command) -> Option<Verdict> {
+pub(crate) fn authorize_command(
+    view: &View<'_>,
+    rights: &Rights<'_>,
+    command: &LogCommand,
+) -> Option<Verdict> {
     Some(match command {
-        Command::Put { key, .. } | Command::Delete { key } => rights.key(Write, key),
-        Command::CompareAndSet { key, .. } => rights.key(Write, key).and(rights.key(Read, key)),
-        Command::Keys { request, .. } => may_call(view.user_keys, rights, request),
+        LogCommand::Put { key, .. } | LogCommand::Delete { key } => rights.key(Write, key),
+        LogCommand::CompareAndSet { key, .. } => rights.key(Write, key).and(rights.key(Read, key)),
+        LogCommand::Keys { request, .. } => may_call(view.user_keys, rights, request),
+        LogCommand::PutBatch { batch } => batch::authorize(view.user_keys, rights, batch),
+        LogCommand::FreeCompacted => rights.root(),
         _ => return None,
     })
 }
@@ -80,14 +87,15 @@ fn may_transact(store: &Store, rights: &Rights<'_>, txn: &TxnRequest) -> Verdict
     })
 }
 
-pub(crate) fn audit(command: &Command, with_keys: bool) -> Option<String> {
+pub(crate) fn audit(command: &LogCommand, with_keys: bool) -> Option<String> {
     Some(match command {
-        Command::Put { key, .. } if with_keys => format!("put {}", rights::shown(key, b"")),
-        Command::CompareAndSet { key, .. } if with_keys => {
+        LogCommand::Put { key, .. } if with_keys => format!("put {}", rights::shown(key, b"")),
+        LogCommand::CompareAndSet { key, .. } if with_keys => {
             format!("compare and set {}", rights::shown(key, b""))
         }
-        Command::Delete { key } if with_keys => format!("delete {}", rights::shown(key, b"")),
-        Command::Keys { request, .. } => match request.call.as_ref()? {
+        LogCommand::Delete { key } if with_keys => format!("delete {}", rights::shown(key, b"")),
+        LogCommand::PutBatch { batch } if with_keys => batch::audit(batch),
+        LogCommand::Keys { request, .. } => match request.call.as_ref()? {
             Call::Txn(txn) if with_keys => writes(txn),
             Call::Revoke(it) if with_keys => format!("revoke lease {:x}", it.id),
             Call::Compact(it) => format!("compact up to revision {}", it.revision),

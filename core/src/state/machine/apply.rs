@@ -2,10 +2,10 @@
 
 use super::{Features, State, level};
 use crate::{
-    command::{AddedCommand, Command, FullCommand, FullProposal, Proposal},
+    command::{LogCommand, LogProposal},
     limits::{EXPIRIES, piece},
     mark::{self, CoverageMark},
-    refuse::{invalid, precondition},
+    refuse::invalid,
     state::{
         AddedKey, RecordKey,
         access::{NOBODY, audit, owners},
@@ -63,20 +63,14 @@ impl FullApplied {
 }
 
 impl State {
-    /// Applies one entry. A command whose conditions no longer hold is refused, or does nothing; it is never an error.
-    pub fn apply(&mut self, context: &ApplyContext, proposal: Proposal) -> Applied {
-        self.apply_full(context, proposal.into()).released
-    }
-
-    /// Like [`apply`](Self::apply), for any command.
-    pub fn apply_full(&mut self, context: &ApplyContext, proposal: FullProposal) -> FullApplied {
+    /// Applies one entry. A command whose conditions no longer hold is refused or does nothing.
+    pub fn apply_proposal(&mut self, context: &ApplyContext, proposal: LogProposal) -> FullApplied {
         debug_assert!(context.index > self.contents.index, "entries are applied once, and in order");
         self.contents.index = context.index;
         self.contents.time = self.contents.time.max(proposal.time);
 
-        let FullProposal { wall_ms, request, command, digest, .. } = proposal;
+        let LogProposal { wall_ms, request, digest, caller, command, .. } = proposal;
         let request = request.filter(|_| command.needs_request());
-        let (caller, command) = command.split();
         let session = request.map(|request| request.session);
 
         let admission = match &request {
@@ -116,7 +110,7 @@ impl State {
         wall_ms: u64,
         named: Option<Arc<pb::Caller>>,
         session: Option<SessionId>,
-        command: FullCommand,
+        command: LogCommand,
     ) -> FullApplied {
         let caller = named.as_deref().unwrap_or(&NOBODY);
         let allowed = if named.is_none() && command.is_of_masters() {
@@ -174,86 +168,51 @@ impl State {
     fn admit_lease(
         &self,
         caller: &pb::Caller,
-        command: &FullCommand,
+        command: &LogCommand,
     ) -> Result<Option<pb::Owner>, pb::Refusal> {
-        match self.tables.features().iter().find_map(|feature| feature.lease_claim(command.released()?)) {
+        match self.tables.feature_of(command).lease_claim(command) {
             Some(claim) => owners::admit(self.access(), &self.view(), caller, claim),
             None => Ok(None),
         }
     }
 
     /// The line of the audit log for a command, if it gets one.
-    fn audit(&self, caller: &pb::Caller, command: &FullCommand) -> Option<String> {
+    fn audit(&self, caller: &pb::Caller, command: &LogCommand) -> Option<String> {
         if !audit::is_audited(caller, command) {
             return None;
         }
 
-        let with_keys = self.access().settings().audits_keys;
-        self.tables.features().iter().find_map(|feature| match command {
-            FullCommand::Released(command) => feature.audit(command, with_keys),
-            FullCommand::Added(..) if !with_keys && command.put_batch().is_some() => None,
-            FullCommand::Added(command, _) => feature.audit_added(command),
-        })
+        self.tables.feature_of(command).audit(command, self.access().settings().audits_keys)
     }
 }
 
 /// Applies a command. `None`: no client asked for it, so there is no answer.
-fn dispatch(txn: &mut ApplyTxn<'_>, features: &mut Features<'_>, command: FullCommand) -> Option<Outcome> {
+fn dispatch(txn: &mut ApplyTxn<'_>, features: &mut Features<'_>, command: LogCommand) -> Option<Outcome> {
     // The leader may have proposed the command before there was an alarm.
-    if command.takes_room()
+    if command.grows()
         && let Some(refusal) = txn.view().out_of_space()
     {
         return Some(Err(refusal));
     }
 
-    let command = match command {
-        FullCommand::Released(command) => command,
-        FullCommand::Added(command, _) => {
-            // An operator's bound may have been applied since the leader checked the level.
-            if let Err(refusal) = txn.view().require_level(command.stored_level()) {
-                return Some(Err(refusal));
-            }
-            return offer_added(txn, features, command);
-        }
-    };
+    // An operator's bound may have been applied since the leader checked the level.
+    if let Some(level) = command.stored_level()
+        && let Err(refusal) = txn.view().require_level(level)
+    {
+        return Some(Err(refusal));
+    }
 
-    // These commands concern all features.
     match command {
-        Command::HoldLevel { most } => return Some(level::hold(txn, features, most)),
-        Command::SetLevel { level } => level::set(txn, features, level),
-        Command::ExpireLeases { leases } => expire_leases(txn, features, &leases),
-        Command::As { .. } => return Some(Err(precondition("a command has at most one caller".to_owned()))),
-        command => return offer(txn, features, command),
+        // These three commands concern all features.
+        LogCommand::HoldLevel { most } => return Some(level::hold(txn, features, most)),
+        LogCommand::SetLevel { level } => level::set(txn, features, level),
+        LogCommand::ExpireLeases { leases } => expire_leases(txn, features, &leases),
+        command => match features[command.feature() as usize].apply(txn, command) {
+            Handled::Answered(outcome) => return Some(outcome),
+            Handled::Done => {}
+        },
     }
     None
-}
-
-/// Offers a command to each feature, until one takes it.
-fn offer(txn: &mut ApplyTxn<'_>, features: &mut Features<'_>, mut command: Command) -> Option<Outcome> {
-    for feature in features {
-        match feature.apply(txn, command) {
-            Handled::Answered(outcome) => return Some(outcome),
-            Handled::Done => return None,
-            Handled::Passed(passed) => command = passed,
-        }
-    }
-    unreachable!("no feature in the list of state/mod.rs applies this command")
-}
-
-/// Like [`offer`].
-fn offer_added(
-    txn: &mut ApplyTxn<'_>,
-    features: &mut Features<'_>,
-    mut command: Box<AddedCommand>,
-) -> Option<Outcome> {
-    for feature in features {
-        match feature.apply_added(txn, command) {
-            Handled::Answered(outcome) => return Some(outcome),
-            Handled::Done => return None,
-            Handled::Passed(passed) => command = passed,
-        }
-    }
-    unreachable!("no feature in the list of state/mod.rs applies this command")
 }
 
 /// Ends leases that have expired by the leader's clock. Those that are gone already are skipped.

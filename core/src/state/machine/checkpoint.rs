@@ -2,7 +2,7 @@
 
 use super::{State, snapshot};
 use crate::{
-    command::Command,
+    command::LogCommand,
     level::VALUE_FILES_LEVEL,
     state::store::{
         Freed, Needed, Reach, StoredValues, ValueError, ValueFiles, Values, Version, range::Budget,
@@ -154,8 +154,8 @@ impl State {
 
     /// The versions whose values must be [lent](Values::lend) before this command is applied without a disk. After that, there
     /// may be more.
-    pub(crate) fn cold_versions(&self, command: &Command) -> Vec<Needed> {
-        if self.value_files().is_none() {
+    pub(crate) fn cold_versions(&self, command: &LogCommand) -> Vec<Needed> {
+        if !command.reads_values() || self.value_files().is_none() {
             return Vec::new();
         }
         self.tables.keys.cold_versions(&self.view(), command)

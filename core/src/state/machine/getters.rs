@@ -51,7 +51,7 @@ impl State {
         self.view().user_keys.first_large_key().is_some()
     }
 
-    /// Whether [`Command::SetLevel`](crate::command::Command::SetLevel) would raise or lower the level.
+    /// Whether [`LogCommand::SetLevel`](crate::command::LogCommand::SetLevel) would raise or lower the level.
     #[must_use]
     pub const fn takes_level(&self, level: u32) -> bool {
         level::is_taken(self.contents.level, self.level_record().most, level)
@@ -90,7 +90,7 @@ impl State {
         self.tables.shared.alarms.iter()
     }
 
-    /// The refusal of commands that [make the state larger](crate::command::Command::takes_room), while the cluster lacks disk
+    /// The refusal of commands that [make the state larger](crate::command::LogCommand::grows), while the cluster lacks disk
     /// space.
     #[must_use]
     pub fn out_of_space(&self) -> Option<pb::Refusal> {

@@ -2,7 +2,7 @@
 
 use super::State;
 use crate::{
-    command::Command,
+    command::LogCommand,
     level::KEYS_LEVEL,
     state::store::{KeyLoadError, KeyLoader, Space, Store, ValueError, Version},
     types::Revision,
@@ -18,11 +18,11 @@ impl State {
     ///
     /// # Errors
     /// The command's refusal.
-    pub fn apply_offline(&mut self, command: Command) -> Result<(), pb::Refusal> {
+    pub fn apply_unlogged(&mut self, command: LogCommand) -> Result<(), pb::Refusal> {
         self.contents.index = self.contents.index.next();
 
         let master = Arc::new(pb::Caller { master: true, ..Default::default() });
-        match self.carry_out(0, Some(master), None, command.into()).released.reply.body {
+        match self.carry_out(0, Some(master), None, command).released.reply.body {
             Some(Body::Refusal(refusal)) => Err(refusal),
             _ => Ok(()),
         }

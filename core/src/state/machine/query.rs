@@ -2,7 +2,7 @@
 
 use super::State;
 use crate::{
-    command::{FullCommand, FullKind},
+    command::{LogCommand, Purpose},
     refuse::invalid,
     state::{
         feature::{Feature, Timers},
@@ -90,11 +90,8 @@ impl State {
     }
 
     /// Whether a caller may make a change to this state.
-    pub(crate) fn may_change(&self, caller: &pb::Caller, command: &FullCommand) -> Verdict {
-        self.authorize(caller, |feature, view, rights| match command {
-            FullCommand::Released(command) => feature.authorize_command(view, rights, command),
-            FullCommand::Added(command, _) => feature.authorize_added_command(view, rights, command),
-        })
+    pub(crate) fn may_change(&self, caller: &pb::Caller, command: &LogCommand) -> Verdict {
+        self.authorize(caller, |feature, view, rights| feature.authorize_command(view, rights, command))
     }
 
     /// Like [`may_ask`](Self::may_ask), for a request of `quorate.v2`.
@@ -142,7 +139,7 @@ impl State {
     }
 
     /// When the next timer of a feature comes due, of the kinds that are not in flight.
-    pub(crate) fn next_deadline(&self, is_free: &dyn Fn(FullKind) -> bool) -> Option<ClusterTime> {
+    pub(crate) fn next_deadline(&self, is_free: &dyn Fn(Purpose) -> bool) -> Option<ClusterTime> {
         let view = self.view();
         self.tables.features().iter().filter_map(|feature| feature.next_deadline(&view, is_free)).min()
     }

@@ -25,7 +25,7 @@ use super::{
 };
 use crate::{
     codec,
-    command::Command,
+    command::LogCommand,
     config::LeaseTimes,
     entry::Entry,
     level::FEATURE_LEVEL,
@@ -120,8 +120,9 @@ impl State {
             }
 
             let proposal =
-                codec::decode_full(&entry.data, FEATURE_LEVEL).map_err(|error| (entry.index, error))?;
-            if let Some(&Command::SetLevel { level }) = proposal.command.released()
+                codec::decode_proposal(&entry.data, FEATURE_LEVEL).map_err(|error| (entry.index, error))?;
+            if let LogCommand::SetLevel { level } = proposal.command
+                && proposal.caller.is_none()
                 && level > FEATURE_LEVEL
                 && self.takes_level(level)
             {
@@ -130,7 +131,7 @@ impl State {
             }
 
             let context = ApplyContext { index: entry.index };
-            let applied = naming_panics(entry, || self.apply_full(&context, proposal)).released;
+            let applied = naming_panics(entry, || self.apply_proposal(&context, proposal)).released;
             if let Some(why) = missing_value(&applied.reply) {
                 return Err((entry.index, codec::CodecError(why.to_owned())));
             }

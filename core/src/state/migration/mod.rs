@@ -22,13 +22,13 @@ pub(crate) use workers::offline as worker_offline;
 
 use super::{
     RecordKey,
-    feature::{Feature, Handled, Outcome, Restore, RestoreStep},
+    feature::{Feature, Handled, Outcome, Restore, RestoreStep, not_mine},
     rights::{Rights, Verdict},
     shared::View,
     txn::ApplyTxn,
 };
 use crate::{
-    command::{AddedCommand, Command},
+    command::LogCommand,
     level::{SOURCE_TLS_LEVEL, SOURCES_LEVEL, V2_LEVEL},
     limits::SOURCE_NOTES,
     refuse::{invalid, precondition},
@@ -48,10 +48,14 @@ use tables::Txn;
 pub(crate) type Notes = Result<Vec<String>, pb::Refusal>;
 
 impl Feature for Tables {
-    fn apply(&mut self, txn: &mut ApplyTxn<'_>, command: Command) -> Handled {
+    fn apply(&mut self, txn: &mut ApplyTxn<'_>, command: LogCommand) -> Handled {
         match command {
-            Command::Sources { request } => Handled::Answered(change(&mut txn.with(self), *request)),
-            other => Handled::Passed(other),
+            LogCommand::Sources { request } => Handled::Answered(change(&mut txn.with(self), *request)),
+            LogCommand::Skip { request, report, progress } => {
+                let heard = orders::Heard { report: report.as_deref(), progress: progress.as_deref() };
+                Handled::Answered(skip(&mut txn.with(self), &request, heard))
+            }
+            other => not_mine(&other),
         }
     }
 
@@ -63,51 +67,22 @@ impl Feature for Tables {
         })
     }
 
-    fn authorize_command(&self, _: &View<'_>, rights: &Rights<'_>, command: &Command) -> Option<Verdict> {
-        let Command::Sources { request } = command else { return None };
-        permissions::authorize_request(rights, request.body.as_ref()?)
+    fn authorize_command(&self, _: &View<'_>, rights: &Rights<'_>, command: &LogCommand) -> Option<Verdict> {
+        permissions::authorize_command(rights, command)
     }
 
     fn authorize_request(&self, _: &View<'_>, rights: &Rights<'_>, request: &Request) -> Option<Verdict> {
         permissions::authorize_request(rights, request)
     }
 
-    fn audit(&self, command: &Command, _: bool) -> Option<String> {
-        let Command::Sources { request } = command else { return None };
-        permissions::audit_request(request.body.as_ref()?)
-    }
-
-    fn apply_added(
-        &mut self,
-        txn: &mut ApplyTxn<'_>,
-        command: Box<AddedCommand>,
-    ) -> Handled<Box<AddedCommand>> {
-        let AddedCommand::Skip { request, report, progress } = &*command else {
-            return Handled::Passed(command);
-        };
-        let txn = &mut txn.with(self);
-
-        let heard = orders::Heard { report: report.as_ref(), progress: progress.as_ref() };
-        let notes = orders::give(txn, request, heard);
-        settle(txn);
-        Handled::Answered(
-            notes.map(|notes| Reply::ChangeSources(pb::ChangeSourcesReply { changed: true, notes })),
-        )
+    fn audit(&self, command: &LogCommand, _: bool) -> Option<String> {
+        permissions::audit(command)
     }
 
     fn add_tail(&self, reply: &Reply, tail: &mut v2::ReplyTail) {
         if let Reply::WorkerAssignment(assignment) = reply {
             tail.orders = self.orders_for(assignment);
         }
-    }
-
-    fn authorize_added_command(
-        &self,
-        _: &View<'_>,
-        rights: &Rights<'_>,
-        command: &AddedCommand,
-    ) -> Option<Verdict> {
-        permissions::authorize_added_command(rights, command)
     }
 
     fn authorize_added_request(
@@ -117,10 +92,6 @@ impl Feature for Tables {
         request: &AddedRequest,
     ) -> Option<Verdict> {
         permissions::authorize_added_request(rights, request)
-    }
-
-    fn audit_added(&self, command: &AddedCommand) -> Option<String> {
-        permissions::audit_added(command)
     }
 
     fn lease_expired(&mut self, txn: &mut ApplyTxn<'_>, lease: &pb::Lease) {
@@ -176,7 +147,7 @@ impl Feature for Tables {
     }
 }
 
-/// Carries out a [`Command::Sources`](crate::command::Command::Sources).
+/// Carries out a [`LogCommand::Sources`](crate::command::LogCommand::Sources).
 fn change(txn: &mut Txn<'_>, request: pb::ClientRequest) -> Outcome {
     let level = crate::command::sources::level(&request);
     txn.view().require_reached(level)?;
@@ -197,6 +168,12 @@ fn change(txn: &mut Txn<'_>, request: pb::ClientRequest) -> Outcome {
 
     settle(txn);
     Ok(reply)
+}
+
+fn skip(txn: &mut Txn<'_>, request: &v2::SkipRequest, heard: orders::Heard<'_>) -> Outcome {
+    let notes = orders::give(txn, request, heard);
+    settle(txn);
+    Ok(Reply::ChangeSources(pb::ChangeSourcesReply { changed: true, notes: notes? }))
 }
 
 /// Hands an operator's change to its rule.

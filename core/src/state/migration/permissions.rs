@@ -1,7 +1,7 @@
 //! The right that each request about sources or migration workers needs, and its line in the audit log.
 
 use crate::{
-    command::AddedCommand,
+    command::LogCommand,
     state::{
         Area,
         rights::{
@@ -11,7 +11,10 @@ use crate::{
     },
 };
 use pb::client_request::Body as Request;
-use quorate_proto::{v1 as pb, v2::added_request::Body as AddedRequest};
+use quorate_proto::{
+    v1 as pb,
+    v2::{self, added_request::Body as AddedRequest},
+};
 
 pub(crate) fn authorize_request(rights: &Rights<'_>, request: &Request) -> Option<Verdict> {
     Some(match request {
@@ -33,21 +36,31 @@ pub(crate) fn authorize_added_request(rights: &Rights<'_>, request: &AddedReques
     Some(rights.key(Write, &Area::Workers.key(name)))
 }
 
-pub(crate) fn authorize_added_command(rights: &Rights<'_>, command: &AddedCommand) -> Option<Verdict> {
-    matches!(command, AddedCommand::Skip { .. }).then(|| rights.area(Write, Area::Sources))
+pub(crate) fn authorize_command(rights: &Rights<'_>, command: &LogCommand) -> Option<Verdict> {
+    match command {
+        LogCommand::Sources { request } => authorize_request(rights, request.body.as_ref()?),
+        LogCommand::Skip { .. } => Some(rights.area(Write, Area::Sources)),
+        _ => None,
+    }
+}
+
+pub(crate) fn audit(command: &LogCommand) -> Option<String> {
+    match command {
+        LogCommand::Sources { request } => audit_request(request.body.as_ref()?),
+        LogCommand::Skip { request, .. } => Some(audit_skip(request)),
+        _ => None,
+    }
 }
 
 /// The audit line for an order. Its statements may hold data, and are left out.
-pub(crate) fn audit_added(command: &AddedCommand) -> Option<String> {
-    let AddedCommand::Skip { request, .. } = command else { return None };
-
+fn audit_skip(request: &v2::SkipRequest) -> String {
     let verb = if request.replace.is_empty() { "skip" } else { "replace" };
     let to = if request.to.is_empty() { String::new() } else { format!(" to {:?}", request.to) };
-    Some(format!("{verb} at {:?}{to} in task {} on {}", request.at, request.task, request.source))
+    format!("{verb} at {:?}{to} in task {} on {}", request.at, request.task, request.source)
 }
 
 /// The audit line for a request, if it gets one.
-pub(crate) fn audit_request(request: &Request) -> Option<String> {
+fn audit_request(request: &Request) -> Option<String> {
     use pb::change_sources_request::Change;
 
     let name = |source: &pb::PutSource| source.config.as_ref().map(|it| it.name.clone()).unwrap_or_default();

@@ -108,6 +108,7 @@ pub mod identity;
 pub mod lead;
 pub mod node;
 pub mod offer;
+mod query;
 mod refuse;
 mod released;
 pub mod state;

@@ -134,8 +134,8 @@ const BASE_MODULES: [&str; 14] = [
 ];
 
 /// The modules of the core. Each may use only those before it, and the crates below the core.
-const MODULES: [&str; 17] = [
-    "refuse", "backoff", "calendar", "offer", "command", "codec", "state", "watch", "identity", "lead",
+const MODULES: [&str; 18] = [
+    "refuse", "backoff", "calendar", "offer", "query", "command", "codec", "state", "watch", "identity", "lead",
     "agent", "throttle", "contract", "survivor", "node", "tape", "released",
 ];
 

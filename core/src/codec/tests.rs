@@ -117,7 +117,11 @@ fn all() -> Vec<Command> {
             }),
         },
         Command::StartRuns { runs: vec![pb::DueRun { job: "j".into(), ..Default::default() }] },
-        crate::command::sources::command(pb::LeaveWorkerRequest { name: "w".into(), incarnation: 1 }),
+        Command::Sources {
+            request: Box::new(pb::ClientRequest {
+                body: Some(pb::LeaveWorkerRequest { name: "w".into(), incarnation: 1 }.into()),
+            }),
+        },
     ]
 }
 
@@ -315,13 +319,16 @@ fn all_added() -> Vec<FullProposal> {
         AddedCommand::PutBatch(batch).into(),
         AddedCommand::FreeCompacted.into(),
         AddedCommand::renew_key_leases(vec![3], true).into(),
+        AddedCommand::report_images(ExecutorId(1), vec![v2::ImageReport::default()]).into(),
+        AddedCommand::NoteBackup.into(),
+        AddedCommand::EndLogin(v2::EndLoginRequest::default()).into(),
     ];
     let id = RequestId { session: SessionId(7), sequence: 8, lowest_open: 9 };
     commands.map(|it| FullProposal::new(ClusterTime(5), 6, it.needs_request().then_some(id), it)).into()
 }
 
 // No line of this may change either.
-const ADDED_GOLDEN: [&str; 12] = [
+const ADDED_GOLDEN: [&str; 15] = [
     "01000136000000050000000000000006000000000000000107000000000000000800000000000000090000000000000000030000000000000012016a00",
     "0100015200000005000000000000000600000000000000010700000000000000080000000000000009000000000000000103000000000000000a0175030000000000000012016a01090000000000000072070a050a016c1005",
     "01010126000000050000000000000006000000000000000000010000000000000002000000000000000a000000",
@@ -334,6 +341,9 @@ const ADDED_GOLDEN: [&str; 12] = [
     "0140011f00000005000000000000000600000000000000000005000000000000000a030a016b",
     "01410112000000050000000000000006000000000000000000",
     "014201230000000500000000000000060000000000000000000100000000000000030000000000000001",
+    "0102012a000000050000000000000006000000000000000000010000000000000001000000000000000000000000000000",
+    "01300112000000050000000000000006000000000000000000",
+    "0131011a0000000500000000000000060000000000000000000000000000000000",
 ];
 
 #[test]
@@ -345,6 +355,38 @@ fn the_bytes_of_every_added_command_are_pinned() {
         let bytes = encode_full(&proposal, V2_LEVEL);
         assert_eq!(hex(&bytes), golden, "{proposal:?}");
         assert_eq!(decode_full(&bytes, proposal.command.level()), Ok(proposal));
+    }
+}
+
+#[test]
+fn every_row_of_the_table_has_a_pinned_example() {
+    let examples = all().into_iter().map(|command| proposal(command).into()).chain(all_added());
+    let pinned = Vec::from_iter(examples.map(|example| LogProposal::from(example).command.tag()));
+
+    for tag in (0..=u16::MAX).filter(|tag| decoder(*tag).is_some()) {
+        assert!(pinned.contains(&tag), "the command with tag {tag} has no example");
+    }
+}
+
+#[test]
+fn the_released_enum_agrees_with_the_table() {
+    for command in all() {
+        let widened = LogProposal::from(FullProposal::from(proposal(command.clone())));
+        assert_eq!(command.level(), widened.level(), "{command:?}");
+        assert_eq!(command.changes_membership(), widened.command.changes_membership(), "{command:?}");
+    }
+}
+
+#[test]
+fn a_second_caller_is_refused_for_every_command() {
+    let caller = pb::Caller::default();
+    let examples = all().into_iter().map(|command| proposal(command).into()).chain(all_added());
+
+    for example in examples {
+        let proposal = LogProposal { caller: Some(caller.clone().into()), ..LogProposal::from(example) };
+        let twice = entry(FIRST_LEVEL, None, with_caller(&caller, tag_and_payload(&proposal)));
+        assert!(decode_proposal(&twice, FEATURE_LEVEL).is_err(), "{proposal:?}");
+        assert_eq!(decode_proposal(&encode_proposal(&proposal, FIRST_LEVEL), FEATURE_LEVEL), Ok(proposal));
     }
 }
 

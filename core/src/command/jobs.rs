@@ -18,7 +18,7 @@ use pb::{
 use prost::Message;
 use quorate_proto::v1 as pb;
 
-pub(super) fn command(request: impl Into<Body>) -> LogCommand {
+pub(crate) fn command(request: impl Into<Body>) -> LogCommand {
     LogCommand::Jobs { request: Box::new(pb::ClientRequest { body: Some(request.into()) }) }
 }
 

@@ -9,6 +9,7 @@ use crate::{
     config::LeaseTimes,
     limits::{CANCEL_TIMEOUT_MS, LARGE_REQUEST_BYTES, REQUEST_BYTES, SESSION_TTL_MS, TIMESTAMPS},
     mark::{self, CoverageMark},
+    query::Query,
     refuse::invalid,
     types::{ExecutorId, Incarnation, NodeId, SessionId, Timestamp},
 };
@@ -201,20 +202,10 @@ impl LogCommand {
                 return catalog::name("the collection's name", &it.collection).map(|()| None);
             }
             Some(BodyV2::ParticipantHeartbeat(it)) => return participants::heartbeat(it).map(|()| None),
-            Some(
-                BodyV2::PlanJob(_)
-                | BodyV2::GetVersion(_)
-                | BodyV2::Heartbeat(_)
-                | BodyV2::ListChannels(_)
-                | BodyV2::GetTicks(_)
-                | BodyV2::GetSegment(_)
-                | BodyV2::ListQueryNodes(_)
-                | BodyV2::GetRoutes(_)
-                | BodyV2::ListGarbage(_),
-            ) => return Ok(None),
-            Some(_) | None => {
+            other if matches!(Query::from_v2(other.as_ref()), Query::Unknown) => {
                 return Err(invalid("body is missing, or newer than this master's program".to_owned()));
             }
+            _ => return Ok(None),
         };
 
         let id = request.id_field().map(|id| validate::request_id(id.as_ref())).transpose()?;

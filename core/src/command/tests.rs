@@ -201,6 +201,6 @@ fn reads_are_no_commands_and_empty_requests_are_refused() {
     assert_eq!(parse(Body::KeepSession(pb::KeepSessionRequest::default())), Ok(None));
     let empty = Command::from_request(&pb::ClientRequest { body: None }, &LeaseTimes::default());
     assert!(empty.unwrap_err().message.starts_with("body is missing"));
-    let large = "x".repeat(REQUEST_BYTES);
+    let large = "x".repeat(limits::REQUEST_BYTES);
     assert!(refused(submit("", |it| it.working_directory = large)).starts_with("request has"));
 }

@@ -2,9 +2,9 @@
 //! changes out of the log that would be refused anyway.
 
 use super::{Node, question::Question, refuse::refused, ticket::Ticket};
-use crate::{command::LogCommand, lead::LeaderState, level::USERS_LEVEL, state::NOBODY};
+use crate::{command::LogCommand, lead::LeaderState, level::USERS_LEVEL, query::Query, state::NOBODY};
 use core::ops::Deref;
-use quorate_proto::v1::{self as pb, client_request::Body};
+use quorate_proto::v1 as pb;
 use std::sync::Arc;
 
 /// The sender of a request. `None`: anonymous, as is every request that a program of a lower level forwards.
@@ -21,15 +21,14 @@ impl Deref for Caller {
 
 impl Node {
     /// The refusal that replaces the state's answer, if the caller lacks the right to this request.
-    pub(super) fn denial(&self, caller: &Caller, request: &Body) -> Option<pb::ClientReply> {
-        self.state.may_ask(caller, request).err().map(|refusal| self.as_of_now(refusal))
+    pub(super) fn denial(&self, caller: &Caller, query: Query<'_>) -> Option<pb::ClientReply> {
+        self.state.may_query(caller, query).err().map(|refusal| self.as_of_now(refusal))
     }
 
     /// Like [`denial`](Self::denial), for a question that has waited until this node confirmed that it leads.
     pub(super) fn denial_of_question(&self, caller: &Caller, question: &Question) -> Option<pb::ClientReply> {
         let verdict = match question {
-            Question::Request(request) => return self.denial(caller, request),
-            Question::Added(request) => self.state.may_ask_added(caller, request),
+            Question::Request(request) => self.state.may_query(caller, request.query()),
             Question::Index => Ok(()),
             Question::Space(request) => self.state.may_use(caller, (*request)?.id.session),
             Question::Right(request, command) => self.may_propose(caller, *request, command),
@@ -66,7 +65,7 @@ impl Node {
         if caller.0.is_some() && !caller.master {
             self.knows_all_rights()?;
         }
-        self.state.may_ask(caller, &ask.into())
+        self.state.may_query(caller, Query::TransferLeader(&ask))
     }
 
     /// Refuses while this leader has not applied all entries of earlier terms, which may grant or revoke rights.

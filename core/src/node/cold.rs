@@ -4,25 +4,25 @@
 //! An answer that lacks values is made again from the clone, so it is still the answer of that moment. An entry whose outcome
 //! depends on such values waits until they are read, and the entries after it wait too.
 
-use super::{callers::Caller, ticket::Ticket};
+use super::{callers::Caller, ticket::Ticket, wire::Request};
 use crate::{
     command::LogCommand,
     limits::{REPLY_KEYS, piece},
+    query::{Query, Response},
     state::{Needed, Reach, State, ValueError, missing_value},
     types::{ClusterTime, ExecutorId},
 };
 use bytes::Bytes;
 use quorate_proto::{
     etcd::{TxnRequest, range_request::SortTarget, request_op::Request as Operation},
-    v1::{self as pb, client_reply::Body, client_request::Body as Request, keys_request::Call},
-    v2,
+    v1::{self as pb, client_reply::Body, keys_request::Call},
 };
 
 /// What is to be done with values from files.
 #[derive(Clone, Debug)]
 pub(super) enum Task {
     /// Answer a request that only reads.
-    Query { caller: Caller, request: pb::ClientRequest, time: ClusterTime },
+    Query { caller: Caller, request: Request, time: ClusterTime },
     /// Complete the answer to the change that was applied last.
     Change { request: Box<pb::KeysRequest>, cut: pb::KeysReply },
     /// Add the attempts with their secrets to the answer to a heartbeat.
@@ -44,10 +44,8 @@ impl Task {
     /// Whether it reads so few values that it takes long only on a bad disk.
     pub(super) fn is_small(&self) -> bool {
         match self {
-            Self::Query { request, .. } => match &request.body {
-                Some(Request::Keys(pb::KeysRequest { call: Some(Call::Txn(txn)) })) => {
-                    !reads_whole_ranges(txn)
-                }
+            Self::Query { request, .. } => match request.query() {
+                Query::Keys(pb::KeysRequest { call: Some(Call::Txn(txn)) }) => !reads_whole_ranges(txn),
                 _ => true,
             },
             Self::Heartbeat { .. } | Self::Fetch(_) | Self::Prefetch(_) => true,
@@ -93,7 +91,7 @@ pub struct ColdResult {
 
 #[derive(Clone, Debug)]
 pub(super) enum Outcome {
-    Reply(Box<(pb::ClientReply, v2::ReplyTail)>),
+    Reply(Box<Response>),
     /// Values by their serials.
     Fetched(Result<Vec<(u64, Bytes)>, ValueError>),
     Prefetched(Vec<(u64, Bytes)>),
@@ -127,21 +125,21 @@ impl ColdWork {
     pub fn attempt(&mut self, reach: Reach) -> Result<ColdResult, ColdResult> {
         self.state.values_mut().reach = reach;
         let state = &self.state;
-        let with_tail = |reply| {
-            let tail = state.tail_of(&reply);
-            Outcome::Reply(Box::new((reply, tail)))
+        let with_tail = |mut response: Response| {
+            response.extend_tail(|reply, tail| state.add_tail(reply, tail));
+            Outcome::Reply(Box::new(response))
         };
-        let reply_of = |body| with_tail(pb::ClientReply { index: state.index().0, body: Some(body) });
+        let reply_of = |body| with_tail(pb::ClientReply { index: state.index().0, body: Some(body) }.into());
 
         let (outcome, is_complete) = match &self.task {
             Task::Query { caller, request, time } => {
-                let mut reply = state.query_as(caller, request, *time);
-                let is_complete = missing_value(&reply).is_none();
+                let mut response = state.query_as(caller, request.query(), *time);
+                let is_complete = missing_value(&response.reply).is_none();
                 // Clients repeat a request that is unavailable, and would only learn that their time is over.
-                if let (Some(Body::Refusal(refusal)), false) = (&mut reply.body, is_complete) {
+                if let (Some(Body::Refusal(refusal)), false) = (&mut response.reply.body, is_complete) {
                     refusal.set_code(pb::RefusalCode::Precondition);
                 }
-                (with_tail(reply), is_complete)
+                (with_tail(response), is_complete)
             }
             Task::Change { request, cut } => match state.answer_again(request, cut) {
                 Ok(reply) => (reply_of(Body::Keys(reply)), true),

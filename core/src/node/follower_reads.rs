@@ -9,20 +9,20 @@ use super::{
     compat,
     question::Question,
     waiting::{Forwarded, Read, Requester, WaitsFor},
+    wire::Request,
 };
 use crate::{
     contract::Lane,
     level::FOLLOWER_READS_LEVEL,
     mark::{self, CoverageMark},
+    query::Query,
     types::{Index, NodeId},
 };
-use quorate_proto::v1::{
-    self as pb, RefusalReason, client_reply, client_request::Body, envelope, keys_request::Call,
-};
+use quorate_proto::v1::{self as pb, RefusalReason, client_reply, envelope, keys_request::Call};
 
 /// Whether a request reads keys and nothing else. How long a lease lasts, only the leader knows.
-fn reads_keys(request: &Body) -> bool {
-    matches!(request, Body::Keys(keys) if matches!(keys.call, Some(Call::Txn(_))) && keys.only_reads())
+fn reads_keys(query: Query<'_>) -> bool {
+    matches!(query, Query::Keys(keys) if matches!(keys.call, Some(Call::Txn(_))) && keys.only_reads())
 }
 
 impl Node {
@@ -38,15 +38,15 @@ impl Node {
         &mut self,
         requester: Requester,
         caller: Caller,
-        mut request: pb::ClientRequest,
+        request: Request,
     ) -> Result<(), Refused> {
         let can_read = matches!(requester, Requester::Client(_)) && self.index_source().is_some();
-        let Some(body) = request.body.take_if(|body| can_read && reads_keys(body)) else {
+        if !can_read || !reads_keys(request.query()) {
             return self.forward(requester, &caller, request);
-        };
+        }
 
         let token = self.waiting.token();
-        let read = Read { requester, caller, question: Question::Request(body), heard: self.now.time };
+        let read = Read { requester, caller, question: Question::Request(request), heard: self.now.time };
         self.waiting.reads.insert(token, read);
         self.waiting.unasked.push(token);
         self.wait(WaitsFor::Read(token), requester);
@@ -117,11 +117,11 @@ impl Node {
             let Some(Read { requester, caller, question, heard }) = self.waiting.reads.remove(&token) else {
                 continue;
             };
-            let Question::Request(body) = question else {
+            let Question::Request(request) = question else {
                 unreachable!("a follower keeps only reads of keys")
             };
 
-            match self.forward(requester, &caller, pb::ClientRequest { body: Some(body) }) {
+            match self.forward(requester, &caller, request) {
                 Ok(()) => self.waiting.pass_deadline_on(token, heard + self.config.timing.request_timeout),
                 Err(why) => self.refuse_unproposed(requester, why),
             }

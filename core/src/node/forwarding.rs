@@ -3,26 +3,23 @@
 use super::{
     Node, Refused,
     callers::Caller,
-    compat::{Forward, reason_in_text},
+    compat::reason_in_text,
     refuse::refused,
     repeats::Arrival,
-    requests::is_unrepeatable,
     waiting::{Forwarded, Requester, WaitsFor},
+    wire::Request,
 };
 use crate::{
     contract::Lane,
     mark::{self, CoverageMark},
+    query::{Query, Response},
     types::{NodeId, RequestKey, Term},
 };
 use quorate_proto::{
-    v1::{self as pb, RefusalReason, client_reply, client_request::Body, envelope},
+    message,
+    v1::{self as pb, RefusalReason, client_reply, envelope},
     v2,
 };
-
-/// A batch of puts has no request id, and does harm if it is applied twice.
-const fn is_put_batch(request: &v2::AddedRequest) -> bool {
-    matches!(request.body, Some(v2::added_request::Body::PutBatch(_)))
-}
 
 impl Node {
     /// The client whose request is forwarded, and the leader that gets it.
@@ -49,96 +46,54 @@ impl Node {
         Ok(())
     }
 
-    /// Notes that a client's request goes to the leader, and returns its id.
-    fn note_forwarded(
-        &mut self,
-        key: RequestKey,
-        leader: NodeId,
-        opens_session: bool,
-        is_unrepeatable: bool,
-    ) -> u64 {
-        let id = self.waiting.token();
-        self.waiting
-            .forwarded
-            .insert(id, Forwarded { leader, key: Some(key), opens_session, is_unrepeatable });
-        self.wait(WaitsFor::Forwarded(id), Requester::Client(key));
-        id
-    }
-
-    /// Sends a client's request on to the leader.
+    /// Sends a client's request on to the leader, in the package in which it arrived.
     pub(super) fn forward(
         &mut self,
         requester: Requester,
         caller: &Caller,
-        request: pb::ClientRequest,
+        request: Request,
     ) -> Result<(), Refused> {
         let (key, leader) = self.forwarding_target(requester)?;
-        if matches!(request.body, Some(Body::Keys(_))) {
+        let is_unrepeatable = request.is_unrepeatable();
+        if is_unrepeatable || matches!(request.query(), Query::Keys(_)) {
             self.require_connected_leader()?;
         }
 
-        let opens_session = matches!(request.body, Some(Body::OpenSession(_)));
-        let is_unrepeatable = matches!(&request.body, Some(Body::Keys(call)) if is_unrepeatable(call));
-        let id = self.note_forwarded(key, leader, opens_session, is_unrepeatable);
-        let body = envelope::Body::Forward(pb::ForwardRequest {
-            id,
-            request: Some(request),
-            caller: caller.0.as_deref().cloned(),
-        });
-        self.send(leader, Lane::Data, body);
-        Ok(())
-    }
+        let id = self.waiting.token();
+        let opens_session = request.opens_session();
+        self.waiting
+            .forwarded
+            .insert(id, Forwarded { leader, key: Some(key), opens_session, is_unrepeatable });
+        self.wait(WaitsFor::Forwarded(id), requester);
 
-    /// Like [`forward`](Self::forward), for a request of `quorate.v2`.
-    pub(super) fn forward_added(
-        &mut self,
-        requester: Requester,
-        caller: &Caller,
-        request: v2::AddedRequest,
-    ) -> Result<(), Refused> {
-        let (key, leader) = self.forwarding_target(requester)?;
-
-        let is_unrepeatable = is_put_batch(&request);
-        if is_unrepeatable {
-            self.require_connected_leader()?;
-        }
-
-        let mut forward = v2::ForwardRequest::default();
-        forward.id = self.note_forwarded(key, leader, false, is_unrepeatable);
-        forward.request = Some(request);
-        forward.caller = caller.0.as_deref().cloned();
-        self.send_added(leader, v2::envelope::Body::Forward(forward));
-        Ok(())
-    }
-
-    /// Takes on what a follower asks for.
-    pub(super) fn forward_asked(&mut self, from: NodeId, term: Term, forward: pb::ForwardRequest) {
-        let requester = Requester::Peer { node: from, id: forward.id };
-
-        let body = forward.request.as_ref().and_then(|request| request.body.as_ref());
-        if matches!(body, Some(Body::Keys(call)) if is_unrepeatable(call))
-            && !self.is_first_arrival(from, term, forward.id)
-        {
-            return;
-        }
-
-        match Forward::of(forward.request) {
-            Forward::Request(request) => {
-                self.asked(requester, Caller(forward.caller.map(Into::into)), request);
+        let caller = caller.0.as_deref().cloned();
+        match request {
+            Request::V1(request) => {
+                let forward = pb::ForwardRequest { id, request: Some(request), caller };
+                self.send(leader, Lane::Data, envelope::Body::Forward(forward));
             }
-            Forward::ReadIndex => self.index_asked(requester),
+            Request::V2(request) => {
+                let forward =
+                    message!(v2::ForwardRequest { id: id, request: Some(*request), caller: caller });
+                self.send_v2(leader, v2::envelope::Body::Forward(forward));
+            }
         }
+        Ok(())
     }
 
-    /// Like [`forward_asked`](Self::forward_asked), for a request of `quorate.v2`.
-    pub(super) fn added_forward_asked(&mut self, from: NodeId, term: Term, forward: v2::ForwardRequest) {
-        let request = forward.request.unwrap_or_default();
-        if is_put_batch(&request) && !self.is_first_arrival(from, term, forward.id) {
+    /// Takes on a request that a follower has forwarded under this id.
+    pub(super) fn forward_asked(
+        &mut self,
+        from: NodeId,
+        term: Term,
+        id: u64,
+        caller: Option<pb::Caller>,
+        request: Request,
+    ) {
+        if request.is_unrepeatable() && !self.is_first_arrival(from, term, id) {
             return;
         }
-
-        let caller = Caller(forward.caller.map(Into::into));
-        self.added_asked(Requester::Peer { node: from, id: forward.id }, caller, request);
+        self.asked(Requester::Peer { node: from, id }, Caller(caller.map(Into::into)), request);
     }
 
     /// Whether a forwarded change without a request id is certain to be new here. One that may not be is refused.
@@ -164,7 +119,7 @@ impl Node {
             }
             _ => RefusalReason::Unspecified,
         };
-        self.forward_answered(from, answer.id, reply, reason);
+        self.forward_answered(from, answer.id, reply.into(), reason);
     }
 
     /// Passes the answer to a forwarded request on to the client, if it comes from the node that was asked.
@@ -172,18 +127,7 @@ impl Node {
         &mut self,
         from: NodeId,
         id: u64,
-        reply: pb::ClientReply,
-        reason: RefusalReason,
-    ) {
-        self.forward_answered_with(from, id, (reply, v2::ReplyTail::default()), reason);
-    }
-
-    /// The same for an answer that may have a tail.
-    pub(super) fn forward_answered_with(
-        &mut self,
-        from: NodeId,
-        id: u64,
-        (reply, tail): (pb::ClientReply, v2::ReplyTail),
+        response: Response,
         reason: RefusalReason,
     ) {
         let Some(&Forwarded { leader, key, .. }) = self.waiting.forwarded.get(&id) else {
@@ -195,11 +139,11 @@ impl Node {
             mark::hit_if(self.raft.leader() != Some(leader), CoverageMark::ForwardAnswerOfFallen);
             self.waiting.forwarded.remove(&id);
             match key {
-                Some(key) if !tail.is_empty() => self.answer_with_tail(Requester::Client(key), reply, tail),
-                Some(key) => self.answer_with(Requester::Client(key), reply, reason),
+                Some(key) if response.tail.is_some() => self.respond(Requester::Client(key), response),
+                Some(key) => self.answer_with(Requester::Client(key), response.reply, reason),
                 None => match self.waiting.sharing.remove(&id) {
-                    Some(reads) => self.index_answered(reads, &reply, reason),
-                    None => self.close_unclaimed(&reply),
+                    Some(reads) => self.index_answered(reads, &response.reply, reason),
+                    None => self.close_unclaimed(&response.reply),
                 },
             }
         }

@@ -4,19 +4,20 @@ use super::{Node, refuse::refusal};
 use crate::{
     command::keys,
     mark::{self, CoverageMark},
+    query::{Query, Response},
 };
-use quorate_proto::v1::{self as pb, client_reply, client_request::Body};
+use quorate_proto::v1::{self as pb, client_reply};
 
 impl Node {
     /// Answers requests about this node itself, and reads that may be stale. `None`: the request needs the leader.
     pub(super) fn answer_locally(
         &self,
         caller: &pb::Caller,
-        request: &pb::ClientRequest,
-    ) -> Result<Option<pb::ClientReply>, pb::Refusal> {
-        let body = match &request.body {
-            Some(Body::Status(_)) => client_reply::Body::Status(self.status()),
-            Some(Body::GetLeader(_)) => {
+        query: Query<'_>,
+    ) -> Result<Option<Response>, pb::Refusal> {
+        let body = match query {
+            Query::Status(_) => client_reply::Body::Status(self.status()),
+            Query::GetLeader(_) => {
                 let leader = self.raft.leader();
                 let address = leader.and_then(|leader| self.addresses().remove(&leader));
                 client_reply::Body::GetLeader(pb::GetLeaderReply {
@@ -25,34 +26,28 @@ impl Node {
                     term: self.raft.term().0,
                 })
             }
-            Some(Body::ListMembers(pb::ListMembersRequest { stale: true })) => {
+            Query::ListMembers(pb::ListMembersRequest { stale: true }) => {
                 client_reply::Body::ListMembers(self.list_members())
             }
-            Some(
-                Body::Get(pb::GetRequest { stale: true, .. })
-                | Body::List(pb::ListRequest { stale: true, .. }),
-            )
-            | Some(Body::GetJob(pb::GetJobRequest { stale: true, .. })) => {
-                return self.read_stale(caller, request);
+            Query::Get(pb::GetRequest { stale: true, .. })
+            | Query::List(pb::ListRequest { stale: true, .. })
+            | Query::GetJob(pb::GetJobRequest { stale: true, .. }) => {
+                return self.read_stale(caller, query);
             }
-            Some(Body::Keys(call)) if call.is_serializable() => {
+            Query::Keys(call) if call.is_serializable() => {
                 keys::check(call, false)?;
-                return self.read_stale(caller, request);
+                return self.read_stale(caller, query);
             }
             _ => return Ok(None),
         };
 
-        Ok(Some(pb::ClientReply { index: self.state.index().0, body: Some(body) }))
+        Ok(Some(pb::ClientReply { index: self.state.index().0, body: Some(body) }.into()))
     }
 
-    fn read_stale(
-        &self,
-        caller: &pb::Caller,
-        request: &pb::ClientRequest,
-    ) -> Result<Option<pb::ClientReply>, pb::Refusal> {
+    fn read_stale(&self, caller: &pb::Caller, query: Query<'_>) -> Result<Option<Response>, pb::Refusal> {
         mark::hit_if(self.alarm.is_some(), CoverageMark::ReadAlarmed);
         match &self.alarm {
-            None => Ok(Some(self.state.query_as(caller, request, self.state.time()))),
+            None => Ok(Some(self.state.query_as(caller, query, self.state.time()))),
             Some(alarm) => Err(refusal(pb::RefusalCode::Unavailable, alarm.clone())),
         }
     }

@@ -5,10 +5,10 @@
 //! [`members`] follows changes of the membership. [`disk_space`] refuses requests for which the cluster lacks disk space.
 //! [`level`] determines the feature level of what is written. [`waiting`] holds the requests that are not answered yet.
 //! [`values`], [`cold`] and [`fetch`] keep the node from waiting for values that are in files. [`follower_reads`] lets a follower answer
-//! linearizable reads of keys. [`added`] takes the requests and messages of `quorate.v2`. [`forwarding`] sends requests on to
-//! the leader, and [`leading`] has what a leader does without being asked.
+//! linearizable reads of keys. [`fallback`] translates `quorate.v2` requests for older clusters.
+//! [`forwarding`] sends requests on to the leader, and [`responses`] sends the answers. [`leading`] has what
+//! a leader does without being asked.
 
-mod added;
 mod apply;
 mod books;
 mod callers;
@@ -16,6 +16,7 @@ mod cold;
 mod compat;
 mod disk_space;
 mod diverged;
+mod fallback;
 mod fetch;
 mod follower_reads;
 mod forwarding;
@@ -35,6 +36,7 @@ mod refuse;
 mod renewals;
 mod repeats;
 mod requests;
+mod responses;
 mod sessions;
 mod slow_reads;
 mod snapshots;
@@ -48,6 +50,7 @@ mod transfers;
 mod usage;
 mod values;
 mod waiting;
+mod wire;
 mod workers;
 
 use crate::{
@@ -61,6 +64,7 @@ use crate::{
     trace::TraceEvent,
     types::{CallKey, Index, NodeId, Now, RequestKey, Term, Time},
 };
+use callers::Caller;
 pub use cold::{ColdResult, ColdWork};
 use core::time::Duration;
 pub use news::News;
@@ -68,7 +72,8 @@ use outputs::Outputs;
 use quorate_proto::v1 as pb;
 pub use refuse::{Refused, was_not_proposed};
 use std::collections::BTreeMap;
-use waiting::Waiting;
+use waiting::{Requester, Waiting};
+use wire::Request;
 
 /// A node stopped serving, because a comparison of the replicas has found different states.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -359,11 +364,11 @@ impl Node {
         match input {
             FullInput::Released(input) => self.take(input),
             FullInput::UncertainTail => self.raft.distrust_tail(),
-            FullInput::Peer(envelope) => self.added_peer(*envelope),
+            FullInput::Peer(envelope) => self.peer_v2(*envelope),
             FullInput::History(other) => self.meet(&other),
             FullInput::Provenance(stored) => self.provenance_loaded(*stored),
             FullInput::Request(key, caller, request) => {
-                self.added_asked(waiting::Requester::Client(key), callers::Caller(caller), *request);
+                self.asked(Requester::Client(key), Caller(caller), Request::V2(request));
             }
         }
     }
@@ -395,9 +400,11 @@ impl Node {
                 self.peer_levels.remove(&peer);
                 self.forwarding_lost(peer);
             }
-            Input::Request { key, request } => self.client_asked(key, callers::Caller(None), *request),
+            Input::Request { key, request } => {
+                self.asked(Requester::Client(key), Caller(None), Request::V1(*request));
+            }
             Input::RequestAs { key, caller, request } => {
-                self.client_asked(key, callers::Caller(Some(caller)), *request);
+                self.asked(Requester::Client(key), Caller(Some(caller)), Request::V1(*request));
             }
             Input::RequestGone { key } => self.waiting.client_left(key),
             Input::WriteDone { io } => self.raft.write_done(io),

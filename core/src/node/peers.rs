@@ -1,14 +1,19 @@
 //! Receives and sends the messages between masters.
 
-use super::Node;
+use super::{Node, compat::Forward, waiting::Requester, wire::Request};
 use crate::{
-    contract::{Lane, Output},
+    contract::{FullOutput, Lane, Output},
     identity::DirectoryStatus,
+    level::V2_LEVEL,
     mark::{self, CoverageMark},
+    query::Response,
     raft::{message::Message, wire},
     types::{Index, NodeId, StorageId, Term, Time},
 };
-use quorate_proto::v1::{self as pb, envelope::Body};
+use quorate_proto::{
+    v1::{self as pb, RefusalReason, envelope::Body},
+    v2,
+};
 
 impl Node {
     /// Handles a message from the network. Nothing about it is trusted.
@@ -78,11 +83,16 @@ impl Node {
         }
 
         match body {
-            Body::Forward(forward) => self.forward_asked(from, term, forward),
+            Body::Forward(forward) => match Forward::of(forward.request) {
+                Forward::Request(request) => {
+                    self.forward_asked(from, term, forward.id, forward.caller, Request::V1(request));
+                }
+                Forward::ReadIndex => self.index_asked(Requester::Peer { node: from, id: forward.id }),
+            },
             Body::ForwardReply(answer) => self.forward_replied(from, answer),
             Body::ForwardRefusal(answer) => {
                 let reason = answer.reason();
-                self.forward_answered(from, answer.id, answer.reply.unwrap_or_default(), reason);
+                self.forward_answered(from, answer.id, answer.reply.unwrap_or_default().into(), reason);
             }
             body => {
                 let message = wire::decode(term, body);
@@ -99,6 +109,42 @@ impl Node {
                 }
             }
         }
+    }
+
+    /// Handles a message of `quorate.v2` from the network. Nothing about it is trusted.
+    pub(super) fn peer_v2(&mut self, envelope: v2::Envelope) {
+        let (Some(head), Some(body)) = (envelope.head, envelope.body) else { return };
+        if let v2::envelope::Body::History(other) = &body {
+            return self.history_received(&head, other);
+        }
+
+        // A program of a lower level would not read the message at all.
+        if self.config.level < V2_LEVEL || !self.admits_v2(&head) {
+            return;
+        }
+
+        let from = NodeId(head.from);
+        match body {
+            v2::envelope::Body::Forward(forward) => {
+                let request = Request::V2(Box::new(forward.request.unwrap_or_default()));
+                self.forward_asked(from, Term(head.term), forward.id, forward.caller, request);
+            }
+            v2::envelope::Body::ForwardReply(answer) => {
+                let (reply, tail) = answer.reply.unwrap_or_default().into_parts();
+                self.forward_answered(
+                    from,
+                    answer.id,
+                    Response::new(reply, tail),
+                    RefusalReason::Unspecified,
+                );
+            }
+            other => unreachable!("the node does not handle {other:?}"),
+        }
+    }
+
+    /// Whether both this program and a peer's know the messages of `quorate.v2`.
+    pub(super) fn shares_v2_with(&self, peer: NodeId) -> bool {
+        self.peer_levels.get(&peer).is_some_and(|level| self.config.level.min(*level) >= V2_LEVEL)
     }
 
     /// Whether a message is for this node, and from another one of its cluster.
@@ -129,7 +175,7 @@ impl Node {
     }
 
     /// Whether a message of `quorate.v2` with this head is taken. A sender that is rejected learns why from its other messages.
-    pub(super) fn admits_added(&mut self, head: &pb::Envelope) -> bool {
+    fn admits_v2(&mut self, head: &pb::Envelope) -> bool {
         let from = NodeId(head.from);
         let storage = StorageId(head.storage);
 
@@ -193,6 +239,15 @@ impl Node {
     pub(super) fn send(&mut self, to: NodeId, lane: Lane, body: Body) {
         let envelope = Box::new(pb::Envelope { body: Some(body), ..self.envelope_for(to) });
         self.outputs.push_back(Output::Send { to, lane, envelope });
+    }
+
+    pub(super) fn send_v2(&mut self, to: NodeId, body: v2::envelope::Body) {
+        debug_assert!(self.shares_v2_with(to), "node {to} reads messages of quorate.v2");
+
+        let mut envelope = Box::<v2::Envelope>::default();
+        envelope.head = Some(self.envelope_for(to));
+        envelope.body = Some(body);
+        self.outputs.push_back(FullOutput::Send { to, lane: Lane::Data, envelope });
     }
 
     /// An envelope without a body.

@@ -1,19 +1,13 @@
 //! What a leader answers from its state, without an entry in the log.
 
-use super::ticket::Ticket;
-use crate::command::LogCommand;
-use quorate_proto::{
-    v1::client_request::Body,
-    v2::{AddedRequest, added_request::Body as Added},
-};
+use super::{ticket::Ticket, wire::Request};
+use crate::{command::LogCommand, query::Query};
 
 /// A question that is answered once this node has confirmed that it leads.
 #[derive(Clone, Debug)]
 pub(super) enum Question {
     /// A read, a heartbeat, or the renewal of a session.
-    Request(Body),
-    /// The same in `quorate.v2`.
-    Added(Box<AddedRequest>),
+    Request(Request),
     /// Up to which index a follower must have applied the log, to answer the reads that wait there.
     Index,
     /// Whether the cluster lacks disk space for the change with this request id. The change may be large, so it is not kept.
@@ -25,18 +19,14 @@ pub(super) enum Question {
 }
 
 impl Question {
-    pub(super) const fn renews_lease(&self) -> bool {
+    pub(super) fn query(&self) -> Option<Query<'_>> {
         match self {
-            Self::Request(body) => {
-                matches!(body, Body::Heartbeat(_) | Body::WorkerHeartbeat(_) | Body::KeepSession(_))
-            }
-            Self::Added(request) => {
-                matches!(
-                    request.body,
-                    Some(Added::Heartbeat(_) | Added::WorkerHeartbeat(_) | Added::ParticipantHeartbeat(_))
-                )
-            }
-            Self::Index | Self::Space(_) | Self::Right(..) => false,
+            Self::Request(request) => Some(request.query()),
+            Self::Index | Self::Space(_) | Self::Right(..) => None,
         }
+    }
+
+    pub(super) fn renews_lease(&self) -> bool {
+        self.query().is_some_and(Query::renews_lease)
     }
 }

@@ -17,11 +17,11 @@ impl Node {
     pub(super) fn heartbeat(
         &mut self,
         requester: Requester,
-        request: pb::HeartbeatRequest,
-        added: Option<&v2::HeartbeatRequest>,
+        request: &pb::HeartbeatRequest,
+        extension: Option<&v2::HeartbeatRequest>,
         heard: Time,
     ) -> Result<(), pb::Refusal> {
-        let level = added.map(|added| added.level);
+        let level = extension.map(|extension| extension.level);
         let id = ExecutorId(request.executor);
         let incarnation = Incarnation(request.incarnation);
         let Some(lead) = self.lead.as_mut().filter(|lead| lead.is_active()) else {
@@ -54,7 +54,7 @@ impl Node {
             return Err(refusal(pb::RefusalCode::Stale, message));
         }
 
-        if let Some(measured) = added.and_then(|added| added.measured.as_ref()) {
+        if let Some(measured) = extension.and_then(|extension| extension.measured.as_ref()) {
             let mut measured = measured.clone();
             measured.tasks.truncate(executor.slots as usize);
             lead.measurements.insert(LeaseId(executor.lease), measured);
@@ -64,8 +64,8 @@ impl Node {
         // A service keeps room on a new executor until it is known whether that reads the options of its job.
         let known = level.or(self.state.awaits_level(id).then_some(V2_LEVEL - 1));
         let new_level = known.and_then(|level| lead.executor_level(&self.state, (id, incarnation), level));
-        let images = added.and_then(|added| lead.images(&self.state, id, &added.images));
-        if let Some((kind, command)) = lead.attempt_reports(&self.state, &request) {
+        let images = extension.and_then(|extension| lead.images(&self.state, id, &extension.images));
+        if let Some((kind, command)) = lead.attempt_reports(&self.state, request) {
             self.propose_tracked(kind, command);
         }
         for (kind, command) in new_level.into_iter().chain(images) {
@@ -79,12 +79,16 @@ impl Node {
         let reply = pb::HeartbeatReply { sequence: request.sequence, index, desired, ttl_ms };
 
         // If too many answers wait for the disk, a later heartbeat brings the specifications that lack a secret.
-        let again =
-            || Task::Heartbeat { executor: id, reports: request.reports, reads_tails, reply: reply.clone() };
+        let again = || Task::Heartbeat {
+            executor: id,
+            reports: request.reports.clone(),
+            reads_tails,
+            reply: reply.clone(),
+        };
         if failure.is_none() || !self.defer(requester, again()) {
             self.answer_from_state(
                 requester,
-                pb::ClientReply { index, body: Some(client_reply::Body::Heartbeat(reply)) },
+                pb::ClientReply { index, body: Some(client_reply::Body::Heartbeat(reply)) }.into(),
             );
         }
         Ok(())

@@ -9,30 +9,28 @@ use super::{
     ticket::Ticket,
     ticks,
     waiting::{Read, Requester, WaitsFor},
+    wire::{Request, is_unrepeatable},
 };
 use crate::{
     codec,
-    command::{LogCommand, LogProposal, RequestId, request_limit},
-    contract::{Entry, Lane, Output},
+    command::{LogCommand, LogProposal, RequestId},
+    contract::Entry,
     lead::LeaderState,
-    level::LARGE_REQUESTS_LEVEL,
     limits,
     mark::{self, CoverageMark},
     point::Failpoint,
+    query::{Query, Response},
     raft::{ProposeError, Role},
-    types::{Index, RequestKey},
+    types::{Index, Time},
 };
-use prost::Message as _;
-use quorate_proto::v1::{self as pb, RefusalReason, client_reply, client_request::Body, envelope};
+use quorate_proto::{
+    v1::{self as pb, client_reply},
+    v2::catalog_answer::Answer,
+};
 use std::sync::Arc;
 
-/// Whether a call without a request id may do harm if it is applied twice.
-pub(super) fn is_unrepeatable(call: &pb::KeysRequest) -> bool {
-    !call.only_reads() && !call.is_keep_alive()
-}
-
 /// Refuses a request that has more bytes than its limit.
-pub(super) fn check_size(bytes: usize, limit: usize) -> Result<(), pb::Refusal> {
+fn check_size(bytes: usize, limit: usize) -> Result<(), pb::Refusal> {
     if bytes <= limit {
         return Ok(());
     }
@@ -43,77 +41,61 @@ pub(super) fn check_size(bytes: usize, limit: usize) -> Result<(), pb::Refusal> 
 }
 
 impl Node {
-    pub(super) fn client_asked(&mut self, key: RequestKey, caller: Caller, request: pb::ClientRequest) {
-        self.asked(Requester::Client(key), caller, request);
-    }
-
-    pub(super) fn asked(&mut self, requester: Requester, caller: Caller, request: pb::ClientRequest) {
+    pub(super) fn asked(&mut self, requester: Requester, caller: Caller, request: Request) {
         if let Err(why) = self.route(requester, caller, request) {
             self.refuse_unproposed(requester, why);
         }
     }
 
-    /// Refuses a request that this node has neither proposed nor forwarded.
-    pub(super) fn refuse_unproposed(&mut self, requester: Requester, Refused { refusal, reason }: Refused) {
-        match (reason, refusal.code()) {
-            (RefusalReason::Unspecified, pb::RefusalCode::Unavailable) => {
-                self.answer_with(requester, refused(refusal), RefusalReason::NotProposed);
-            }
-            (RefusalReason::Unspecified, _) => self.answer(requester, refused(refusal)),
-            _ => self.answer_with(requester, refused(refusal), reason),
-        }
-    }
-
     /// Answers a request here, forwards it to the leader, or takes it on as the leader.
-    pub(super) fn route(
-        &mut self,
-        requester: Requester,
-        caller: Caller,
-        request: pb::ClientRequest,
-    ) -> Result<(), Refused> {
-        // Masters of a lower level would not even read a large request that is forwarded to them.
-        let takes_large = self.state.write_level() >= LARGE_REQUESTS_LEVEL;
-        let limit = if takes_large { request_limit(&request) } else { limits::REQUEST_BYTES };
-        check_size(request.encoded_len(), limit)?;
+    fn route(&mut self, requester: Requester, caller: Caller, request: Request) -> Result<(), Refused> {
+        check_size(request.encoded_len(), request.size_limit(self.state.write_level()))?;
 
-        if let Some(reply) = self.answer_locally(&caller, &request)? {
-            match request.body.as_ref().and_then(|body| self.denial(&caller, body)) {
+        let query = request.query();
+        if let Some(response) = self.answer_locally(&caller, query)? {
+            match self.denial(&caller, query) {
                 Some(denial) => self.answer(requester, denial),
-                None => self.answer_query(requester, reply, (caller, request, self.state.time())),
+                None => self.answer_query(requester, response, (caller, request, self.state.time())),
             }
             return Ok(());
         }
 
-        let mut command = LogCommand::from_v1(&request, &self.config.executor_lease)?;
+        let mut command = request.command(&self.config.executor_lease)?;
+        if let Some(translated) = self.fallback(&request, command.is_some())? {
+            return self.route(requester, caller, translated);
+        }
         if let Some((_, LogCommand::CancelJob { id, timeout_ms })) = &mut command
-            && matches!(&request.body, Some(Body::CancelJob(cancel)) if cancel.timeout_ms == 0)
+            && request.omits_cancel_timeout()
         {
             *timeout_ms = self.state().cancel_timeout_ms(id);
         }
 
-        self.check_room(matches!(&request.body, Some(Body::Keys(call)) if call.is_keep_alive()))?;
+        self.check_room(matches!(query, Query::Keys(call) if call.is_keep_alive()))?;
         if self.raft.role() != Role::Leader {
             return self.read_or_forward(requester, caller, request);
         }
-        match (command, request.body) {
-            (Some((id, command)), body) => {
-                let request = id.map(|id| Ticket::new(id, pb::ClientRequest { body }));
+
+        let knows_level = self.lead.as_ref().is_some_and(LeaderState::is_active);
+        match (command, query) {
+            // The command cannot wait for the level, because its request may then have to be translated.
+            (Some(_), _) if !knows_level && matches!(request, Request::V2(_)) => {
+                Err(self.unavailable("this node has just been elected").into())
+            }
+            (Some((id, command)), _) => {
+                let request = id.map(|id| Ticket::new(id, request));
                 self.change_if_allowed(requester, Unproposed { caller, request, command })
             }
-            (None, Some(Body::TransferLeader(ask))) => {
+            (None, Query::TransferLeader(&ask)) => {
                 self.may_transfer(&caller, ask)?;
                 Ok(self.transfer_for(requester, ask)?)
             }
-            (None, Some(body)) => self.read_for(requester, caller, Question::Request(body)),
-            (None, None) => {
-                Err(refusal(pb::RefusalCode::Invalid, "the request is empty: its body must be set").into())
-            }
+            (None, _) => self.read_for(requester, caller, Question::Request(request)),
         }
     }
 
     /// Refuses a request that would have to wait, if too many do. Keep-alives have spare room (`renews`), so that leases survive an
     /// overload.
-    pub(super) fn check_room(&mut self, renews: bool) -> Result<(), Refused> {
+    fn check_room(&mut self, renews: bool) -> Result<(), Refused> {
         if self.raft.points.fires(Failpoint::RequestRefused) {
             return Err(self.unavailable("this node takes no request at the moment").into());
         }
@@ -128,11 +110,7 @@ impl Node {
     }
 
     /// Takes on a change as the leader. One that the caller seems to lack the right to waits until that is certain.
-    pub(super) fn change_if_allowed(
-        &mut self,
-        requester: Requester,
-        change: Unproposed,
-    ) -> Result<(), Refused> {
+    fn change_if_allowed(&mut self, requester: Requester, change: Unproposed) -> Result<(), Refused> {
         let awaits_level = change.request.is_some() && self.may_omit_digests();
         let waits = awaits_level || self.tries_early_renewal(&change.command);
         if waits || self.may_propose(&change.caller, change.request, &change.command).is_err() {
@@ -271,7 +249,7 @@ impl Node {
                 continue;
             }
 
-            if let Question::Request(Body::AllocateTimestamps(request)) = &read.question {
+            if let Some(Query::AllocateTimestamps(request)) = read.question.query() {
                 match self.allocate_timestamps(request.count) {
                     Some(reply) => self.answer(read.requester, reply.unwrap_or_else(refused)),
                     // The bound of timestamps must rise first: try again after the next entry.
@@ -288,35 +266,13 @@ impl Node {
                     }
                     continue;
                 }
-                Question::Added(request) => match self.serve_added(read.requester, &request, read.heard) {
-                    Ok(()) => continue,
-                    Err(refusal) => Err(refusal),
-                },
                 Question::Index => Ok(self.read_index_for(read.requester, index)),
                 Question::Space(request) => self.answer_on_space(request),
-                Question::Request(Body::Heartbeat(request)) => {
-                    match self.heartbeat(read.requester, request, None, read.heard) {
+                Question::Request(request) => {
+                    match self.serve_query(read.requester, read.caller, request, read.heard) {
                         Ok(()) => continue,
                         Err(refusal) => Err(refusal),
                     }
-                }
-                Question::Request(Body::WorkerHeartbeat(beat)) => {
-                    self.worker_heartbeat(beat, Vec::new(), read.heard)
-                }
-                Question::Request(Body::KeepSession(request)) => self.keep_session(&request, read.heard),
-                Question::Request(Body::ListMembers(_)) => {
-                    let body = Some(client_reply::Body::ListMembers(self.list_members()));
-                    Ok(pb::ClientReply { index: self.state.index().0, body })
-                }
-                Question::Request(body) => {
-                    let time =
-                        self.lead.as_ref().map_or_else(|| self.state.time(), |lead| lead.time(self.now.time));
-                    let request = pb::ClientRequest { body: Some(body) };
-                    let reply = self.state.query_as(&read.caller, &request, time);
-                    let reply = self.with_ticks(self.with_positions(reply));
-                    let reply = self.with_early_renewals(reply);
-                    self.answer_query(read.requester, reply, (read.caller, request, time));
-                    continue;
                 }
             };
 
@@ -325,6 +281,53 @@ impl Node {
                 Err(refusal) => self.refuse_unproposed(read.requester, refusal.into()),
             }
         }
+    }
+
+    /// Answers a confirmed query, which arrived at `heard`.
+    fn serve_query(
+        &mut self,
+        requester: Requester,
+        caller: Caller,
+        request: Request,
+        heard: Time,
+    ) -> Result<(), pb::Refusal> {
+        let index = self.state.index().0;
+
+        match request.query() {
+            Query::Heartbeat(beat, extension) => self.heartbeat(requester, beat, extension, heard)?,
+            Query::ParticipantHeartbeat(beat) => self.participant_heartbeat(requester, beat, heard)?,
+            Query::WorkerHeartbeat(beat, progress) => {
+                let reply = self.worker_heartbeat(beat, progress, heard)?;
+                match request {
+                    // Such a worker takes no orders, which are all that the tail would hold.
+                    Request::V1(_) => self.answer(requester, reply),
+                    Request::V2(_) => self.answer_from_state(requester, reply.into()),
+                }
+            }
+            Query::KeepSession(session) => {
+                let reply = self.keep_session(session, heard)?;
+                self.answer(requester, reply);
+            }
+            Query::ListMembers(_) => {
+                let body = Some(client_reply::Body::ListMembers(self.list_members()));
+                self.answer(requester, pb::ClientReply { index, body });
+            }
+            Query::GetTicks(_) => {
+                let ticks =
+                    self.ticks().ok_or_else(|| self.unavailable("this node has just been deposed"))?;
+                let reply = pb::ClientReply { index, body: None };
+                self.respond(requester, Response::new(reply, Answer::GetTicks(ticks).into()));
+            }
+            query => {
+                let time =
+                    self.lead.as_ref().map_or_else(|| self.state.time(), |lead| lead.time(self.now.time));
+                let Response { reply, tail } = self.state.query_as(&caller, query, time);
+                let reply = self.with_ticks(self.with_positions(reply));
+                let reply = self.with_early_renewals(reply);
+                self.answer_query(requester, Response { reply, tail }, (caller, request, time));
+            }
+        }
+        Ok(())
     }
 
     /// An entry was applied: the request that waits for it here gets its answer. If the entry has another term, it has replaced
@@ -433,43 +436,5 @@ impl Node {
     pub(super) fn wait(&mut self, waits_for: WaitsFor, requester: Requester) {
         let deadline = self.now.time + self.config.timing.request_timeout;
         self.waiting.add(deadline, waits_for, requester);
-    }
-
-    pub(super) fn answer(&mut self, requester: Requester, reply: pb::ClientReply) {
-        if matches!(&reply.body, Some(client_reply::Body::Refusal(refusal)) if self.is_premature(refusal)) {
-            let refusal = self.unavailable("the cluster is still starting, or completing an upgrade");
-            return self.answer_with(requester, refused(refusal), RefusalReason::Unspecified);
-        }
-
-        let reason = self.reason_in_state(&reply);
-        self.answer_with(requester, reply, reason);
-    }
-
-    pub(super) fn answer_with(
-        &mut self,
-        requester: Requester,
-        reply: pb::ClientReply,
-        reason: RefusalReason,
-    ) {
-        let has_reason = reason != RefusalReason::Unspecified;
-
-        match requester {
-            Requester::Client(key) => {
-                if has_reason {
-                    self.refusal_reasons.insert(key, reason);
-                }
-                self.waiting.clients.remove(&key);
-                self.outputs.push_back(Output::Reply { key, reply: Box::new(reply) });
-            }
-            Requester::Peer { node, id } => {
-                let reply = Some(reply);
-                let body = if has_reason && self.shares_reasons_with(node) {
-                    envelope::Body::ForwardRefusal(pb::ForwardRefusal { id, reply, reason: reason.into() })
-                } else {
-                    envelope::Body::ForwardReply(pb::ForwardReply { id, reply })
-                };
-                self.send(node, Lane::Data, body);
-            }
-        }
     }
 }

@@ -1,7 +1,7 @@
 //! Small clusters with a perfect network and instant disks: who answers what.
 
-mod added;
 mod agreement;
+mod api_v2;
 mod batch;
 mod channels;
 mod disk_space;
@@ -318,10 +318,9 @@ fn a_request_is_forwarded_at_most_once() {
     let follower = cluster.follower();
     let other = *cluster.nodes.keys().find(|id| **id != follower && **id != cluster.leader()).unwrap();
     let get = Request::Get(pb::GetRequest { key: "k".into(), stale: false });
-    let forward =
-        pb::ForwardRequest { id: 5, caller: None, request: Some(pb::ClientRequest { body: Some(get) }) };
+    let request = wire::Request::V1(pb::ClientRequest { body: Some(get) });
     let before = cluster.forwards;
-    cluster.nodes.get_mut(&follower).unwrap().forward_asked(other, Term(1), forward);
+    cluster.nodes.get_mut(&follower).unwrap().forward_asked(other, Term(1), 5, None, request);
     cluster.settle();
     assert_eq!(cluster.forwards, before, "G8, R22");
 }

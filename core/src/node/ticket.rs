@@ -3,6 +3,7 @@
 //! The digest is taken of the request as its client sent it, not of the command, to which each leader adds its
 //! own times and defaults. Leaders of different versions must agree on it, so the method never changes.
 
+use super::wire::Request;
 use crate::command::RequestId;
 use pb::{change_users_request::Change, client_request::Body};
 use prost::Message;
@@ -20,7 +21,14 @@ pub(super) struct Ticket {
 }
 
 impl Ticket {
-    pub(super) fn new(id: RequestId, mut request: pb::ClientRequest) -> Self {
+    pub(super) fn new(id: RequestId, request: Request) -> Self {
+        match request {
+            Request::V1(request) => Self::of_v1(id, request),
+            Request::V2(request) => Self::of_v2(id, *request),
+        }
+    }
+
+    fn of_v1(id: RequestId, mut request: pb::ClientRequest) -> Self {
         // `lowest_open` may rise between two tries.
         if let Some(field) = request.body.as_mut().and_then(Body::id_field_mut) {
             *field = None;
@@ -35,10 +43,10 @@ impl Ticket {
         Self { id, digest: digest(1, &request) }
     }
 
-    pub(super) fn of_added(id: RequestId, mut request: v2::AddedRequest) -> Self {
+    fn of_v2(id: RequestId, mut request: v2::AddedRequest) -> Self {
         // During an upgrade, a client or a follower may translate some of the tries to `quorate.v1`.
         if let Ok(Some(released)) = request.to_released() {
-            return Self::new(id, released);
+            return Self::of_v1(id, released);
         }
 
         if let Some(field) = request.id_field_mut() {

@@ -5,6 +5,7 @@ use crate::{
     command::LogCommand,
     level::V2_LEVEL,
     mark::{self, CoverageMark},
+    query::Response,
     refuse::{invalid, precondition},
     state::participant_removed,
     types::{LeaseId, ParticipantId, Time, Timestamp},
@@ -92,7 +93,7 @@ impl Node {
         if let Some((kind, command)) = lead.ticks_due(state, proxies_tick) {
             self.propose_tracked(kind, command);
         }
-        self.answer_with_tail(requester, reply, Answer::ParticipantHeartbeat(answer).into());
+        self.respond(requester, Response::new(reply, Answer::ParticipantHeartbeat(answer).into()));
         Ok(())
     }
 

@@ -8,6 +8,7 @@ use super::{
     refuse::{refusal, refused},
     slow_reads::OpenReads,
     waiting::{Requester, Waiting, WaitsFor},
+    wire::Request,
 };
 use crate::{
     codec,
@@ -15,6 +16,7 @@ use crate::{
     contract::{Entry, LogBytes, LogPosition, Output, StopReason},
     level::VALUE_FILES_LEVEL,
     limits::{COLD_ANSWERS, COLLECT_PAUSE_MS, HELD_STATE_PARTS, UNSTORED_BYTES},
+    query::Response,
     state::{Reach, StoredValues, ValueError, missing_value},
     types::{ClusterTime, Now, Time},
 };
@@ -178,11 +180,11 @@ impl Node {
     pub(super) fn answer_query(
         &mut self,
         requester: Requester,
-        reply: pb::ClientReply,
-        (caller, request, time): (Caller, pb::ClientRequest, ClusterTime),
+        response: Response,
+        (caller, request, time): (Caller, Request, ClusterTime),
     ) {
-        if self.values.checkpoint_bytes.is_none() || missing_value(&reply).is_none() {
-            return self.answer_from_state(requester, reply);
+        if self.values.checkpoint_bytes.is_none() || missing_value(&response.reply).is_none() {
+            return self.answer_from_state(requester, response);
         }
 
         if !self.defer(requester, Task::Query { caller, request, time }) {
@@ -258,14 +260,13 @@ impl Node {
         self.values.open.done(token, self.now.time);
 
         match outcome {
-            Outcome::Reply(reply) => {
+            Outcome::Reply(response) => {
                 self.values.answers -= 1;
                 let Some(requester) = self.waiting.take(WaitsFor::Cold(token)) else { return };
 
                 // While the disk was read, the node may have learned that its state is not to be trusted.
                 if self.is_serving() {
-                    let (reply, tail) = *reply;
-                    self.answer_with_tail(requester, reply, tail);
+                    self.respond(requester, *response);
                 } else {
                     self.answer(requester, refused(self.unavailable("the request may have been applied")));
                 }

@@ -21,23 +21,23 @@ impl Node {
     /// Answers a migration worker's heartbeat. Its lease is renewed as of `heard`, the moment when the heartbeat arrived.
     pub(super) fn worker_heartbeat(
         &mut self,
-        beat: pb::WorkerHeartbeatRequest,
-        progress: Vec<v2::Progress>,
+        beat: &pb::WorkerHeartbeatRequest,
+        progress: &[v2::Progress],
         heard: Time,
     ) -> Result<pb::ClientReply, pb::Refusal> {
         let Some(lead) = self.lead.as_mut().filter(|lead| lead.is_active()) else {
             return Err(self.unavailable("this node has just been deposed"));
         };
 
-        let (lease, assignment, has_news) = self.state.hear_worker(&beat)?;
+        let (lease, assignment, has_news) = self.state.hear_worker(beat)?;
         if !lead.renew(lease, heard) {
             return Err(worker_offline(&beat.name));
         }
 
         lead.worker_reports.insert(lease, beat.reports.clone());
-        lead.worker_progress.insert(lease, progress);
+        lead.worker_progress.insert(lease, progress.to_vec());
         if has_news && lead.can_propose(Purpose::Worker(lease)) {
-            self.propose_tracked(Purpose::Worker(lease), sources::command(beat));
+            self.propose_tracked(Purpose::Worker(lease), sources::command(beat.clone()));
         }
 
         Ok(pb::ClientReply { index: self.state.index().0, body: Some(Body::WorkerAssignment(assignment)) })

@@ -8,18 +8,16 @@ use super::{
 };
 use crate::{
     command::{LogCommand, Purpose},
+    query::Query,
     types::{ClusterTime, LeaseId},
 };
-use quorate_proto::{
-    v1::{self as pb, client_request::Body as Request},
-    v2::{self, added_request::Body as AddedRequest},
-};
+use quorate_proto::{v1 as pb, v2};
 
 /// How a request ended: the body of its reply, or why it was refused.
 pub(crate) type Outcome = Result<pb::client_reply::Body, pb::Refusal>;
 
-/// Like [`Outcome`], for a read of `quorate.v2`.
-pub(crate) type AddedOutcome = Result<Option<pb::client_reply::Body>, pb::Refusal>;
+/// How a query ended. A response that is entirely in its tail has no body.
+pub(crate) type QueryOutcome = Result<Option<pb::client_reply::Body>, pb::Refusal>;
 
 /// The reply that stands for `v2::Done`.
 pub(crate) fn done() -> pb::client_reply::Body {
@@ -60,10 +58,14 @@ pub(crate) trait Feature {
         view: &View<'_>,
         rights: &Rights<'_>,
         now: ClusterTime,
-        request: &Request,
-    ) -> Option<Outcome> {
+        query: Query<'_>,
+        tail: &mut v2::ReplyTail,
+    ) -> Option<QueryOutcome> {
         None
     }
+
+    /// Adds the data that `quorate.v1` has no fields for to any reply that was just read from this state.
+    fn add_tail(&self, reply: &pb::client_reply::Body, tail: &mut v2::ReplyTail) {}
 
     // Rights. What no feature decides needs the role root.
 
@@ -78,38 +80,13 @@ pub(crate) trait Feature {
     }
 
     /// Decides whether a caller may be answered, for a request that does not go through the log.
-    fn authorize_request(&self, view: &View<'_>, rights: &Rights<'_>, request: &Request) -> Option<Verdict> {
+    fn authorize_query(&self, view: &View<'_>, rights: &Rights<'_>, query: Query<'_>) -> Option<Verdict> {
         None
     }
 
     /// A user's command as a line of the audit log: names, but never values, commands of jobs, or hashes. What programs send all
     /// the time is left out, and so are changes of keys unless `with_keys` is set. It is asked only if the caller has a name.
     fn audit(&self, command: &LogCommand, with_keys: bool) -> Option<String> {
-        None
-    }
-
-    // The same for the commands and requests that were added since feature level 9.
-
-    /// See [`query`](Self::query). What the answer has no field for goes into `tail`. An answer that is all in there has no body.
-    fn query_added(
-        &self,
-        view: &View<'_>,
-        request: &AddedRequest,
-        tail: &mut v2::ReplyTail,
-    ) -> Option<AddedOutcome> {
-        None
-    }
-
-    /// Adds to the tail of an answer that was just read from this state what the answer has no field for.
-    fn add_tail(&self, reply: &pb::client_reply::Body, tail: &mut v2::ReplyTail) {}
-
-    /// See [`authorize_request`](Self::authorize_request).
-    fn authorize_added_request(
-        &self,
-        view: &View<'_>,
-        rights: &Rights<'_>,
-        request: &AddedRequest,
-    ) -> Option<Verdict> {
         None
     }
 

@@ -1,6 +1,6 @@
 //! The heartbeats of proxies and writers, whose ticks only the leader knows.
 
-use super::{added::Client, *};
+use super::{api_v2::Client, *};
 use crate::{limits::STUCK_TICK_MS, types::Timestamp};
 use pb::ParticipantRole::{self, Proxy, Writer};
 use quorate_proto::{calls::AddedCall, message};

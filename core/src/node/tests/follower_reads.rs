@@ -115,7 +115,7 @@ fn reads_fail_if_the_leader_is_one_no_more() {
     let node = cluster.nodes.get_mut(&follower).unwrap();
     let id = *node.waiting.sharing.keys().next().unwrap();
     let refusal = refuse::refused(node.unavailable("this node does not lead"));
-    node.forward_answered(leader, id, refusal, pb::RefusalReason::NotProposed);
+    node.forward_answered(leader, id, refusal.into(), pb::RefusalReason::NotProposed);
     cluster.settle();
     assert_eq!(code(cluster.replies.pop_first().unwrap().1.body), pb::RefusalCode::Unavailable);
 }

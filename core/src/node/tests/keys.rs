@@ -89,7 +89,7 @@ fn a_forwarded_batch_that_is_delivered_twice_is_proposed_once() {
 
     for _ in 0..2 {
         let forward = message!(v2::ForwardRequest { id: id, request: Some(batch.clone().into()) });
-        cluster.nodes.get_mut(&follower).unwrap().send_added(leader, v2::envelope::Body::Forward(forward));
+        cluster.nodes.get_mut(&follower).unwrap().send_v2(leader, v2::envelope::Body::Forward(forward));
         cluster.settle();
     }
 

@@ -183,7 +183,7 @@ fn a_program_that_is_too_old_stops_and_says_so() {
     let leader = old.leader();
     let session = old.session(leader);
     old.hold(session, 1, FIRST_LEVEL);
-    let raise = Command::SetLevel { level: NEXT };
+    let raise = crate::command::LogCommand::SetLevel { level: NEXT };
     assert!(!old.nodes.get_mut(&leader).unwrap().is_too_old(&raise), "the cluster is held");
     old.hold(session, 2, 0);
     assert!(old.nodes.get_mut(&leader).unwrap().is_too_old(&raise));

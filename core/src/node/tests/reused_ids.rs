@@ -1,6 +1,6 @@
 //! A retry gets the first reply, and a different change with the same request id is refused.
 
-use super::{added::Client, *};
+use super::{api_v2::Client, *};
 use crate::{
     codec,
     command::{Command, FullProposal, RequestId},
@@ -176,7 +176,7 @@ fn requests_are_not_compared_if_either_is_made_below_the_level() {
 #[test]
 fn digests_and_their_entries_are_pinned() {
     let id = RequestId { session: SessionId(1), sequence: 2, lowest_open: 1 };
-    let digests = [0, 1].map(|tasks| Ticket::of_added(id, service(tasks)).digest);
+    let digests = [0, 1].map(|tasks| Ticket::new(id, wire::Request::V2(Box::new(service(tasks)))).digest);
     assert_eq!(digests, [0x2407_edc5_2106_80cc, 0x22b7_11b7_61b0_22f2], "{digests:#x?}");
 
     let plain = FullProposal::new(ClusterTime(3), 4, Some(id), Command::Delete { key: "k".into() }.into());

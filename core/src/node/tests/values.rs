@@ -73,10 +73,7 @@ fn a_read_that_returns_after_the_state_has_come_into_doubt_is_refused() {
     let token = node.poll_cold_work().unwrap().token;
     let found = pb::ClientReply { index: 1, body: Some(Reply::Get(pb::GetReply::default())) };
     node.disagrees(Index(1), None);
-    node.feed_cold(
-        cluster.now,
-        ColdResult { token, outcome: Outcome::Reply(Box::new((found, Default::default()))) },
-    );
+    node.feed_cold(cluster.now, ColdResult { token, outcome: Outcome::Reply(Box::new(found.into())) });
 
     let reply = std::iter::from_fn(|| node.poll_output()).find_map(|output| match output {
         Output::Reply { reply, .. } => reply.body,

@@ -29,7 +29,7 @@ pub(super) use timestamps::TimestampBound;
 
 use super::{
     RecordKey,
-    feature::{AddedOutcome, Feature, Handled, Outcome, Restore, RestoreStep, Timers, not_mine},
+    feature::{Feature, Handled, QueryOutcome, Restore, RestoreStep, Timers, not_mine},
     rights::{Rights, Verdict},
     shared::View,
     txn::ApplyTxn,
@@ -37,13 +37,14 @@ use super::{
 use crate::{
     command::{LogCommand, Purpose},
     level::{TICKS_LEVEL, TIMESTAMPS_LEVEL, V2_LEVEL},
+    query::Query,
     refuse::precondition,
     types::{ClusterTime, ParticipantId, Timestamp},
 };
-use pb::{client_request::Body as Request, lease::Holder};
+use pb::lease::Holder;
 use quorate_proto::{
     v1 as pb,
-    v2::{self, added_request::Body as AddedRequest, catalog_answer::Answer},
+    v2::{self, catalog_answer::Answer},
 };
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -99,65 +100,42 @@ impl Feature for Tables {
         Handled::Done
     }
 
-    fn query(&self, view: &View<'_>, _: &Rights<'_>, _: ClusterTime, request: &Request) -> Option<Outcome> {
-        Some(match request {
-            Request::GetCollection(request) => self.get_collection(request),
-            Request::ListCollections(request) => self.list_collections(request),
-            Request::GetPartition(request) => self.get_partition(request),
-            Request::ListPartitions(request) => self.list_partitions(request),
-            Request::ListSegments(request) => self.list_segments(request),
-            Request::GetStatistics(request) => self.get_statistics(request),
-            Request::GetParticipant(request) => self.get_participant(request),
-            Request::ListParticipants(request) => self.list_participants(request),
-            Request::GetTenant(request) => self.get_tenant(request),
-            Request::ListTenants(request) => self.list_tenants(request),
-            Request::GetConfiguration(request) => self.get_configuration(view, request),
-            Request::ReadFeed(request) => self.read_feed(view, request),
-            _ => return None,
-        })
+    fn query(
+        &self,
+        view: &View<'_>,
+        _: &Rights<'_>,
+        _: ClusterTime,
+        query: Query<'_>,
+        tail: &mut v2::ReplyTail,
+    ) -> Option<QueryOutcome> {
+        let outcome = match query {
+            Query::GetCollection(request) => self.get_collection(request),
+            Query::ListCollections(request) => self.list_collections(request),
+            Query::GetPartition(request) => self.get_partition(request),
+            Query::ListPartitions(request) => self.list_partitions(request),
+            Query::ListSegments(request) => self.list_segments(request),
+            Query::GetStatistics(request) => self.get_statistics(request),
+            Query::GetParticipant(request) => self.get_participant(request),
+            Query::ListParticipants(request) => self.list_participants(request),
+            Query::GetTenant(request) => self.get_tenant(request),
+            Query::ListTenants(request) => self.list_tenants(request),
+            Query::GetConfiguration(request) => self.get_configuration(view, request),
+            Query::ReadFeed(request) => self.read_feed(view, request),
+            other => return self.query_into_tail(view, other, tail),
+        };
+        Some(outcome.map(Some))
     }
 
     fn authorize_command(&self, _: &View<'_>, rights: &Rights<'_>, command: &LogCommand) -> Option<Verdict> {
         permissions::authorize_command(rights, command)
     }
 
-    fn authorize_request(&self, _: &View<'_>, rights: &Rights<'_>, request: &Request) -> Option<Verdict> {
-        permissions::authorize_request(rights, request)
+    fn authorize_query(&self, _: &View<'_>, rights: &Rights<'_>, query: Query<'_>) -> Option<Verdict> {
+        permissions::authorize_query(rights, query)
     }
 
     fn audit(&self, command: &LogCommand, _: bool) -> Option<String> {
         permissions::audit(command)
-    }
-
-    fn query_added(
-        &self,
-        view: &View<'_>,
-        request: &AddedRequest,
-        tail: &mut v2::ReplyTail,
-    ) -> Option<AddedOutcome> {
-        let answer = match request {
-            AddedRequest::ListChannels(request) => self.list_channels(request).map(Answer::ListChannels),
-            AddedRequest::Describe(request) => self.describe(request).map(Answer::Describe),
-            AddedRequest::GetSegment(request) => self.get_segment(request).map(Answer::GetSegment),
-            AddedRequest::ListQueryNodes(_) => Ok(Answer::ListQueryNodes(self.list_query_nodes())),
-            AddedRequest::GetRoutes(request) => self.get_routes(request, view.index).map(Answer::GetRoutes),
-            AddedRequest::ListGarbage(request) => self.list_garbage(request).map(Answer::ListGarbage),
-            _ => return None,
-        };
-
-        Some(answer.map(|answer| {
-            *tail = answer.into();
-            None
-        }))
-    }
-
-    fn authorize_added_request(
-        &self,
-        _: &View<'_>,
-        rights: &Rights<'_>,
-        request: &AddedRequest,
-    ) -> Option<Verdict> {
-        permissions::authorize_added_request(rights, request)
     }
 
     fn poll_timers(&self, view: &View<'_>, timers: &mut Timers<'_>) {
@@ -285,5 +263,30 @@ impl Feature for Tables {
     fn check(&self, _: &View<'_>) -> Result<(), String> {
         self.check_channels()?;
         self.check_places()
+    }
+}
+
+impl Tables {
+    /// Answers the queries whose responses are entirely in the tail.
+    fn query_into_tail(
+        &self,
+        view: &View<'_>,
+        query: Query<'_>,
+        tail: &mut v2::ReplyTail,
+    ) -> Option<QueryOutcome> {
+        let answer = match query {
+            Query::ListChannels(request) => self.list_channels(request).map(Answer::ListChannels),
+            Query::Describe(request) => self.describe(request).map(Answer::Describe),
+            Query::GetSegment(request) => self.get_segment(request).map(Answer::GetSegment),
+            Query::ListQueryNodes(_) => Ok(Answer::ListQueryNodes(self.list_query_nodes())),
+            Query::GetRoutes(request) => self.get_routes(request, view.index).map(Answer::GetRoutes),
+            Query::ListGarbage(request) => self.list_garbage(request).map(Answer::ListGarbage),
+            _ => return None,
+        };
+
+        Some(answer.map(|answer| {
+            *tail = answer.into();
+            None
+        }))
     }
 }

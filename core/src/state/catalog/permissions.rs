@@ -2,6 +2,7 @@
 
 use crate::{
     command::LogCommand,
+    query::Query,
     state::{
         Area,
         rights::{
@@ -26,38 +27,30 @@ pub(crate) fn authorize_command(rights: &Rights<'_>, command: &LogCommand) -> Op
     Some(rights.area(Write, area))
 }
 
-pub(crate) fn authorize_request(rights: &Rights<'_>, request: &Request) -> Option<Verdict> {
-    Some(match request {
-        Request::AllocateTimestamps(_) => rights.area(Write, Area::Timestamps),
-        Request::GetConfiguration(_) => rights.area(Read, Area::Configuration),
-        Request::ReadFeed(it) if it.feed() == pb::Feed::Configuration => {
-            rights.area(Read, Area::Configuration)
-        }
-        Request::ReadFeed(_)
-        | Request::GetCollection(_)
-        | Request::ListCollections(_)
-        | Request::GetPartition(_)
-        | Request::ListPartitions(_)
-        | Request::ListSegments(_)
-        | Request::GetParticipant(_)
-        | Request::ListParticipants(_)
-        | Request::GetStatistics(_)
-        | Request::GetTenant(_)
-        | Request::ListTenants(_) => rights.area(Read, Area::Collections),
-        _ => return None,
-    })
-}
-
-pub(crate) fn authorize_added_request(rights: &Rights<'_>, request: &RequestV2) -> Option<Verdict> {
-    Some(match request {
-        RequestV2::ParticipantHeartbeat(_) => rights.area(Write, Area::Collections),
-        RequestV2::ListChannels(_)
-        | RequestV2::GetTicks(_)
-        | RequestV2::Describe(_)
-        | RequestV2::GetSegment(_)
-        | RequestV2::ListQueryNodes(_)
-        | RequestV2::GetRoutes(_)
-        | RequestV2::ListGarbage(_) => rights.area(Read, Area::Collections),
+pub(crate) fn authorize_query(rights: &Rights<'_>, query: Query<'_>) -> Option<Verdict> {
+    Some(match query {
+        Query::AllocateTimestamps(_) => rights.area(Write, Area::Timestamps),
+        Query::ParticipantHeartbeat(_) => rights.area(Write, Area::Collections),
+        Query::GetConfiguration(_) => rights.area(Read, Area::Configuration),
+        Query::ReadFeed(it) if it.feed() == pb::Feed::Configuration => rights.area(Read, Area::Configuration),
+        Query::ReadFeed(_)
+        | Query::GetCollection(_)
+        | Query::ListCollections(_)
+        | Query::GetPartition(_)
+        | Query::ListPartitions(_)
+        | Query::ListSegments(_)
+        | Query::GetParticipant(_)
+        | Query::ListParticipants(_)
+        | Query::GetStatistics(_)
+        | Query::GetTenant(_)
+        | Query::ListTenants(_)
+        | Query::ListChannels(_)
+        | Query::GetTicks(_)
+        | Query::Describe(_)
+        | Query::GetSegment(_)
+        | Query::ListQueryNodes(_)
+        | Query::GetRoutes(_)
+        | Query::ListGarbage(_) => rights.area(Read, Area::Collections),
         _ => return None,
     })
 }

@@ -18,11 +18,12 @@ use crate::{
     command::LogCommand,
     level::V2_LEVEL,
     mark::{self, CoverageMark},
+    query::Query,
     refuse::precondition,
     state::{feature::done, records::Record},
     types::SessionId,
 };
-use pb::{client_request::Body as Request, lease::Holder};
+use pb::lease::Holder;
 use quorate_proto::{v1 as pb, v2};
 
 /// What no other feature reads.
@@ -85,8 +86,8 @@ impl Feature for Tables {
         permissions::authorize_command(view, rights, command)
     }
 
-    fn authorize_request(&self, view: &View<'_>, rights: &Rights<'_>, request: &Request) -> Option<Verdict> {
-        permissions::authorize_request(view, rights, request)
+    fn authorize_query(&self, view: &View<'_>, rights: &Rights<'_>, query: Query<'_>) -> Option<Verdict> {
+        permissions::authorize_query(view, rights, query)
     }
 
     fn audit(&self, command: &LogCommand, _: bool) -> Option<String> {

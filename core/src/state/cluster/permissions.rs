@@ -2,6 +2,7 @@
 
 use crate::{
     command::LogCommand,
+    query::Query,
     state::{
         Area,
         rights::{Mode::Write, Rights, Verdict},
@@ -9,7 +10,6 @@ use crate::{
     },
     types::SessionId,
 };
-use pb::client_request::Body as Request;
 use quorate_proto::v1 as pb;
 
 pub(crate) fn authorize_command(
@@ -28,12 +28,12 @@ pub(crate) fn authorize_command(
     })
 }
 
-pub(crate) fn authorize_request(view: &View<'_>, rights: &Rights<'_>, request: &Request) -> Option<Verdict> {
-    Some(match request {
+pub(crate) fn authorize_query(view: &View<'_>, rights: &Rights<'_>, query: Query<'_>) -> Option<Verdict> {
+    Some(match query {
         // Open even to a certificate that names no user, such as that of a master that joins.
-        Request::Status(_) | Request::GetLeader(_) | Request::ListMembers(_) => Ok(()),
-        Request::KeepSession(it) => view.require_own_session(rights, SessionId(it.session)),
-        Request::TransferLeader(_) => rights.area(Write, Area::Members),
+        Query::Status(_) | Query::GetLeader(_) | Query::ListMembers(_) => Ok(()),
+        Query::KeepSession(it) => view.require_own_session(rights, SessionId(it.session)),
+        Query::TransferLeader(_) => rights.area(Write, Area::Members),
         _ => return None,
     })
 }

@@ -53,7 +53,7 @@ pub use tables::demand::label_filter;
 
 use super::{
     RecordKey,
-    feature::{AddedOutcome, Feature, Handled, LeaseClaim, Outcome, Restore, RestoreStep, Timers},
+    feature::{Feature, Handled, LeaseClaim, QueryOutcome, Restore, RestoreStep, Timers},
     rights::{Rights, Verdict},
     shared::View,
     txn::ApplyTxn,
@@ -61,16 +61,14 @@ use super::{
 use crate::{
     command::{LogCommand, Purpose},
     level::{EXTENDED_LEVEL, JOBS_LEVEL, OPERATED_LEVEL, PREEMPTION_LEVEL, SAFEGUARDS_LEVEL, V2_LEVEL},
+    query::Query,
     types::{ClusterTime, ExecutorId, LeaseId},
 };
 use controller::{restart, trial};
 use fleet::{desired, drain, levels, report};
 use lifecycle::{ports, reservations};
-use pb::{client_reply::Body as Reply, client_request::Body as Request, lease::Holder};
-use quorate_proto::{
-    v1 as pb,
-    v2::{self, added_request::Body as AddedRequest},
-};
+use pb::{client_reply::Body as Reply, lease::Holder};
+use quorate_proto::{v1 as pb, v2};
 
 impl Feature for Tables {
     fn apply(&mut self, txn: &mut ApplyTxn<'_>, command: LogCommand) -> Handled {
@@ -91,24 +89,28 @@ impl Feature for Tables {
         view: &View<'_>,
         rights: &Rights<'_>,
         now: ClusterTime,
-        request: &Request,
-    ) -> Option<Outcome> {
-        Some(match request {
-            Request::ListExecutors(request) => self.list_executors(request),
-            Request::GetExecutor(request) => self.get_executor(request),
-            Request::GetJob(request) => self.get_job(view, request, now),
-            Request::ListJobs(request) => self.list_jobs(view, rights, request),
-            Request::PlanJob(request) => self.plan_job(view, request),
-            Request::DescribeJob(request) => self.describe_job(request),
-            Request::LocateAttempt(request) => self.locate_attempt(request),
-            Request::ListEndpoints(request) => {
+        query: Query<'_>,
+        tail: &mut v2::ReplyTail,
+    ) -> Option<QueryOutcome> {
+        let outcome = match query {
+            Query::ListExecutors(request) => self.list_executors(request),
+            Query::GetExecutor(request) => self.get_executor(request),
+            Query::GetJob(request) => self.get_job(view, request, now),
+            Query::ListJobs(request) => self.list_jobs(view, rights, request),
+            Query::PlanJob(request) => self.plan_job(view, request),
+            Query::PlanDefinition(request) => self.plan_definition(view, request, tail),
+            Query::GetVersion(request) => return Some(self.get_version(request, tail).map(|()| None)),
+            Query::DescribeJob(request) => self.describe_job(request),
+            Query::LocateAttempt(request) => self.locate_attempt(request),
+            Query::ListEndpoints(request) => {
                 view.require_reached(EXTENDED_LEVEL).and_then(|()| discovery::list(self, rights, request))
             }
-            Request::GetRegistry(_) => Ok(self.registry(rights)),
-            Request::ListPolicies(_) => Ok(self.policies(rights)),
-            Request::Engine(request) => self.read_engine(view, request, now).map(Reply::Engine),
+            Query::GetRegistry(_) => Ok(self.registry(rights)),
+            Query::ListPolicies(_) => Ok(self.policies(rights)),
+            Query::Engine(request) => self.read_engine(view, request, now).map(Reply::Engine),
             _ => return None,
-        })
+        };
+        Some(outcome.map(Some))
     }
 
     fn authorize_command(
@@ -120,38 +122,16 @@ impl Feature for Tables {
         permissions::authorize_command(self, view, rights, command)
     }
 
-    fn authorize_request(&self, view: &View<'_>, rights: &Rights<'_>, request: &Request) -> Option<Verdict> {
-        permissions::authorize_request(self, view, rights, request)
+    fn authorize_query(&self, view: &View<'_>, rights: &Rights<'_>, query: Query<'_>) -> Option<Verdict> {
+        permissions::authorize_query(self, view, rights, query)
     }
 
     fn audit(&self, command: &LogCommand, _: bool) -> Option<String> {
         permissions::audit(command)
     }
 
-    fn query_added(
-        &self,
-        view: &View<'_>,
-        request: &AddedRequest,
-        tail: &mut v2::ReplyTail,
-    ) -> Option<AddedOutcome> {
-        Some(match request {
-            AddedRequest::PlanJob(request) => self.plan_definition(view, request, tail).map(Some),
-            AddedRequest::GetVersion(request) => self.get_version(request, tail).map(|()| None),
-            _ => return None,
-        })
-    }
-
     fn add_tail(&self, reply: &Reply, tail: &mut v2::ReplyTail) {
         self.add_tails(reply, tail);
-    }
-
-    fn authorize_added_request(
-        &self,
-        view: &View<'_>,
-        rights: &Rights<'_>,
-        request: &AddedRequest,
-    ) -> Option<Verdict> {
-        permissions::authorize_added_request(self, view, rights, request)
     }
 
     fn poll_timers(&self, view: &View<'_>, timers: &mut Timers<'_>) {

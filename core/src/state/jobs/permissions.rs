@@ -10,6 +10,7 @@ use crate::{
     command::LogCommand,
     level::{DEDICATED_LEVEL, EXTENDED_LEVEL},
     offer,
+    query::Query,
     state::{
         Area, RecordKey,
         rights::{
@@ -21,7 +22,7 @@ use crate::{
     types::{ExecutorId, LeaseId},
 };
 use pb::client_request::Body as Request;
-use quorate_proto::{etcd::prefix_end, v1 as pb, v2::added_request::Body as AddedRequest};
+use quorate_proto::{etcd::prefix_end, v1 as pb};
 
 /// Checks the rights for a command; `None` if only root may send it.
 pub(crate) fn authorize_command(
@@ -51,24 +52,14 @@ pub(crate) fn authorize_command(
     })
 }
 
-/// Checks the rights for a request; `None` if it is not this feature's.
-pub(crate) fn authorize_request(
+/// Checks the rights for the request in a [`LogCommand::Jobs`].
+fn authorize_request(
     tables: &Tables,
     view: &View<'_>,
     rights: &Rights<'_>,
     request: &Request,
 ) -> Option<Verdict> {
     Some(match request {
-        Request::Heartbeat(it) => may_execute(tables, view, rights, it.executor),
-        Request::ListExecutors(_) | Request::GetExecutor(_) => rights.area(Read, Area::Executors),
-        Request::GetJob(it) => rights.job(Read, &it.id),
-        Request::DescribeJob(it) => rights.job(Read, &it.id),
-        Request::LocateAttempt(it) => {
-            rights.job(Read, it.attempt.as_ref().map_or("", |attempt| &attempt.job))
-        }
-        Request::PlanJob(it) => {
-            rights.job(Read, &it.id).and(may_apply_given(rights, &it.id, it.specification.as_ref()))
-        }
         Request::ApplyJob(it) => may_apply_given(rights, &it.id, it.specification.as_ref()),
         Request::ControlJob(it) if it.action() == pb::JobAction::RollBack => {
             may_apply(rights, &it.id, apply::rollback_target(tables, it).ok())
@@ -78,33 +69,39 @@ pub(crate) fn authorize_request(
         }
         Request::ControlJob(it) => rights.job(Write, &it.id),
         Request::RunJob(it) => may_run(tables, view, rights, &it.id, &it.parameters),
-        Request::ListEndpoints(it) if it.job.is_empty() => rights.part_of(Read, Area::Jobs),
-        Request::ListEndpoints(it) => rights.job(Read, &it.job),
-        Request::GetRegistry(_) | Request::ListPolicies(_) => rights.user(),
-        Request::Engine(it) => may_execute(tables, view, rights, it.executor),
-        Request::ListJobs(_) => rights.part_of(Read, Area::Jobs),
-        _ => return None,
+        // A call of the engine needs the same rights whether it reads or writes.
+        other => authorize_query(tables, view, rights, Query::from_v1(Some(other)))?,
     })
 }
 
-/// Like [`authorize_request`], for a request of `quorate.v2` that changes nothing.
-pub(crate) fn authorize_added_request(
+/// Checks the rights for a query; `None` if it is not this feature's.
+pub(crate) fn authorize_query(
     tables: &Tables,
     view: &View<'_>,
     rights: &Rights<'_>,
-    request: &AddedRequest,
+    query: Query<'_>,
 ) -> Option<Verdict> {
-    Some(match request {
-        AddedRequest::Heartbeat(it) => {
-            may_execute(tables, view, rights, it.released.as_ref().map_or(0, |beat| beat.executor))
+    Some(match query {
+        Query::Heartbeat(it, _) => may_execute(tables, view, rights, it.executor),
+        Query::ListExecutors(_) | Query::GetExecutor(_) => rights.area(Read, Area::Executors),
+        Query::GetJob(it) => rights.job(Read, &it.id),
+        Query::DescribeJob(it) => rights.job(Read, &it.id),
+        Query::LocateAttempt(it) => rights.job(Read, it.attempt.as_ref().map_or("", |attempt| &attempt.job)),
+        Query::PlanJob(it) => {
+            rights.job(Read, &it.id).and(may_apply_given(rights, &it.id, it.specification.as_ref()))
         }
-        AddedRequest::GetVersion(it) => rights.job(Read, &it.id),
-        AddedRequest::PlanJob(it) => {
+        Query::PlanDefinition(it) => {
             // A definition that cannot be divided is refused for that.
             let parts = it.definition.clone().and_then(|definition| definition.split().ok());
             let specification = parts.as_ref().map(|(specification, _)| specification);
             rights.job(Read, &it.id).and(may_apply_given(rights, &it.id, specification))
         }
+        Query::GetVersion(it) => rights.job(Read, &it.id),
+        Query::ListEndpoints(it) if it.job.is_empty() => rights.part_of(Read, Area::Jobs),
+        Query::ListEndpoints(it) => rights.job(Read, &it.job),
+        Query::GetRegistry(_) | Query::ListPolicies(_) => rights.user(),
+        Query::Engine(it) => may_execute(tables, view, rights, it.executor),
+        Query::ListJobs(_) => rights.part_of(Read, Area::Jobs),
         _ => return None,
     })
 }

@@ -11,7 +11,7 @@ mod read;
 pub use read::KeyStatus;
 
 use super::{
-    feature::{Feature, Handled, Outcome, Restore, RestoreStep, not_mine},
+    feature::{Feature, Handled, QueryOutcome, Restore, RestoreStep, not_mine},
     rights::{Rights, Verdict},
     shared::View,
     store::{Needed, range::Budget},
@@ -21,11 +21,12 @@ use crate::{
     command::{Expected, LogCommand},
     level::{EARLY_RENEWALS_LEVEL, KEYS_LEVEL, LARGE_REQUESTS_LEVEL, MEMBER_QUOTA_ALARMS_LEVEL, V2_LEVEL},
     limits::{FREED_CHANGES, piece},
+    query::Query,
     refuse::precondition,
     state::boxed::BoxedMap,
     types::{ClusterTime, NodeId},
 };
-use pb::{client_reply::Body as Reply, client_request::Body as Request, keys_request::Call};
+use pb::{client_reply::Body as Reply, keys_request::Call};
 use quorate_proto::{v1 as pb, v2};
 
 /// What is recorded about the users' keys. The keys themselves are in the user store.
@@ -96,14 +97,16 @@ impl Feature for Tables {
         view: &View<'_>,
         rights: &Rights<'_>,
         now: ClusterTime,
-        request: &Request,
-    ) -> Option<Outcome> {
-        Some(match request {
-            Request::Get(request) => plain::get(view, request),
-            Request::List(request) => plain::list(view, &rights.for_prefix(&request.prefix), request),
-            Request::Keys(request) => self.read(view, request, now, Budget::reply()).map(Reply::Keys),
+        query: Query<'_>,
+        _: &mut v2::ReplyTail,
+    ) -> Option<QueryOutcome> {
+        let outcome = match query {
+            Query::Get(request) => plain::get(view, request),
+            Query::List(request) => plain::list(view, &rights.for_prefix(&request.prefix), request),
+            Query::Keys(request) => self.read(view, request, now, Budget::reply()).map(Reply::Keys),
             _ => return None,
-        })
+        };
+        Some(outcome.map(Some))
     }
 
     fn authorize_command(
@@ -115,8 +118,8 @@ impl Feature for Tables {
         permissions::authorize_command(view, rights, command)
     }
 
-    fn authorize_request(&self, view: &View<'_>, rights: &Rights<'_>, request: &Request) -> Option<Verdict> {
-        permissions::authorize_request(view, rights, request)
+    fn authorize_query(&self, view: &View<'_>, rights: &Rights<'_>, query: Query<'_>) -> Option<Verdict> {
+        permissions::authorize_query(view, rights, query)
     }
 
     fn audit(&self, command: &LogCommand, with_keys: bool) -> Option<String> {

@@ -3,6 +3,7 @@
 use super::batch;
 use crate::{
     command::LogCommand,
+    query::Query,
     state::{
         Area,
         rights::{
@@ -15,7 +16,7 @@ use crate::{
     },
 };
 use bytes::Bytes;
-use pb::{client_request::Body as ClientRequest, keys_request::Call};
+use pb::keys_request::Call;
 use quorate_proto::{
     etcd::{TxnRequest, request_op::Request},
     v1 as pb,
@@ -36,15 +37,11 @@ pub(crate) fn authorize_command(
     })
 }
 
-pub(crate) fn authorize_request(
-    view: &View<'_>,
-    rights: &Rights<'_>,
-    request: &ClientRequest,
-) -> Option<Verdict> {
-    Some(match request {
-        ClientRequest::Get(it) => rights.key(Read, &it.key),
-        ClientRequest::List(it) => rights.some_keys(Read, &it.prefix),
-        ClientRequest::Keys(it) => may_call(view.user_keys, rights, it),
+pub(crate) fn authorize_query(view: &View<'_>, rights: &Rights<'_>, query: Query<'_>) -> Option<Verdict> {
+    Some(match query {
+        Query::Get(it) => rights.key(Read, &it.key),
+        Query::List(it) => rights.some_keys(Read, &it.prefix),
+        Query::Keys(it) => may_call(view.user_keys, rights, it),
         _ => return None,
     })
 }

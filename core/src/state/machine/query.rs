@@ -2,10 +2,11 @@
 
 use super::State;
 use crate::{
-    command::{LogCommand, Purpose},
+    command::{LogCommand, Purpose, jobs, sources},
+    query::{Query, Response},
     refuse::invalid,
     state::{
-        feature::{Feature, Timers},
+        feature::Timers,
         rights::{Rights, Verdict},
         shared::View,
     },
@@ -24,54 +25,40 @@ impl State {
     /// Like [`query`](Self::query), with waiting times counted from this cluster time.
     #[must_use]
     pub fn query_at(&self, request: &pb::ClientRequest, time: ClusterTime) -> pb::ClientReply {
-        self.query_with(self.access().all_rights(), request, time)
-    }
-
-    /// Like [`query_at`](Self::query_at), for a caller who [may ask](Self::may_ask): lists have only what the caller may read.
-    pub(crate) fn query_as(
-        &self,
-        caller: &pb::Caller,
-        request: &pb::ClientRequest,
-        time: ClusterTime,
-    ) -> pb::ClientReply {
-        match self.access().rights(caller) {
-            Ok(rights) => self.query_with(rights, request, time),
-            Err(refusal) => self.reply(Err(refusal)),
-        }
-    }
-
-    fn query_with(
-        &self,
-        rights: Rights<'_>,
-        request: &pb::ClientRequest,
-        time: ClusterTime,
-    ) -> pb::ClientReply {
-        let view = self.view();
-        let ask = |body| {
-            self.tables.features().iter().find_map(|feature| feature.query(&view, &rights, time, body))
-        };
-
-        let outcome = request.body.as_ref().and_then(ask);
-        self.reply(
-            outcome.unwrap_or_else(|| Err(invalid("body is of no request that only reads".to_owned()))),
-        )
+        self.query_with(self.access().all_rights(), Query::from_v1(request.body.as_ref()), time).reply
     }
 
     /// Answers a request of `quorate.v2` that only reads, with the tail of the answer.
     #[must_use]
-    pub fn query_added(&self, request: &v2::AddedRequest) -> (pb::ClientReply, v2::ReplyTail) {
+    pub fn query_v2(&self, request: &v2::AddedRequest) -> (pb::ClientReply, v2::ReplyTail) {
+        let query = Query::from_v2(request.body.as_ref());
+        let Response { reply, tail } = self.query_with(self.access().all_rights(), query, self.contents.time);
+
+        let mut tail = tail.map(|tail| *tail).unwrap_or_default();
+        self.add_tail(&reply, &mut tail);
+        (reply, tail)
+    }
+
+    /// Answers a caller who [may ask](Self::may_query): lists have only what the caller may read. The tail is
+    /// complete only after [`add_tail`](Self::add_tail).
+    pub(crate) fn query_as(&self, caller: &pb::Caller, query: Query<'_>, time: ClusterTime) -> Response {
+        match self.access().rights(caller) {
+            Ok(rights) => self.query_with(rights, query, time),
+            Err(refusal) => self.reply(Err(refusal)).into(),
+        }
+    }
+
+    fn query_with(&self, rights: Rights<'_>, query: Query<'_>, time: ClusterTime) -> Response {
         let view = self.view();
         let mut tail = v2::ReplyTail::default();
 
         let features = self.tables.features();
-        let outcome = features.iter().find_map(|it| it.query_added(&view, request.body.as_ref()?, &mut tail));
-        let outcome =
-            outcome.unwrap_or_else(|| Err(invalid("body is of no request that only reads".to_owned())));
-        let body = outcome.unwrap_or_else(|refusal| Some(pb::client_reply::Body::Refusal(refusal)));
-        let reply = pb::ClientReply { index: self.index().0, body };
-
-        self.add_tail(&reply, &mut tail);
-        (reply, tail)
+        let body = features
+            .iter()
+            .find_map(|feature| feature.query(&view, &rights, time, query, &mut tail))
+            .unwrap_or_else(|| Err(invalid("body is of no request that only reads".to_owned())))
+            .unwrap_or_else(|refusal| Some(pb::client_reply::Body::Refusal(refusal)));
+        Response::new(pb::ClientReply { index: self.index().0, body }, tail)
     }
 
     /// What an answer that was just read from this state has no field for.
@@ -82,7 +69,7 @@ impl State {
         tail
     }
 
-    fn add_tail(&self, reply: &pb::ClientReply, tail: &mut v2::ReplyTail) {
+    pub(crate) fn add_tail(&self, reply: &pb::ClientReply, tail: &mut v2::ReplyTail) {
         let Some(body) = &reply.body else { return };
         for feature in self.tables.features() {
             feature.add_tail(body, tail);
@@ -91,13 +78,15 @@ impl State {
 
     /// Whether a caller may make a change to this state.
     pub(crate) fn may_change(&self, caller: &pb::Caller, command: &LogCommand) -> Verdict {
-        self.authorize(caller, |feature, view, rights| feature.authorize_command(view, rights, command))
+        self.authorize(caller, |view, rights| {
+            self.tables.feature_of(command).authorize_command(view, rights, command)
+        })
     }
 
-    /// Like [`may_ask`](Self::may_ask), for a request of `quorate.v2`.
-    pub(crate) fn may_ask_added(&self, caller: &pb::Caller, request: &v2::AddedRequest) -> Verdict {
-        self.authorize(caller, |feature, view, rights| {
-            feature.authorize_added_request(view, rights, request.body.as_ref()?)
+    /// Whether a caller may be given the response to a query.
+    pub(crate) fn may_query(&self, caller: &pb::Caller, query: Query<'_>) -> Verdict {
+        self.authorize(caller, |view, rights| {
+            self.tables.features().iter().find_map(|feature| feature.authorize_query(view, rights, query))
         })
     }
 
@@ -106,7 +95,15 @@ impl State {
     /// # Errors
     /// The right that is missing.
     pub fn may_ask(&self, caller: &pb::Caller, request: &Request) -> Verdict {
-        self.authorize(caller, |feature, view, rights| feature.authorize_request(view, rights, request))
+        match request {
+            Request::ApplyJob(_) | Request::ControlJob(_) | Request::RunJob(_) => {
+                self.may_change(caller, &jobs::command(request.clone()))
+            }
+            Request::ChangeSources(_) | Request::RegisterWorker(_) | Request::LeaveWorker(_) => {
+                self.may_change(caller, &sources::command(request.clone()))
+            }
+            other => self.may_query(caller, Query::from_v1(Some(other))),
+        }
     }
 
     /// Whether a caller may make changes in a session, and see its answers.
@@ -114,20 +111,18 @@ impl State {
         self.view().require_own_session(&self.access().rights(caller)?, session)
     }
 
-    /// The verdict of the first feature that has one. What no feature decides needs the role root.
+    /// Asks for a verdict on the caller's rights. What no feature decides needs the role root.
     fn authorize(
         &self,
         caller: &pb::Caller,
-        ask: impl Fn(&dyn Feature, &View<'_>, &Rights<'_>) -> Option<Verdict>,
+        ask: impl Fn(&View<'_>, &Rights<'_>) -> Option<Verdict>,
     ) -> Verdict {
         let rights = self.access().rights(caller)?;
         if rights.unlimited {
             return Ok(());
         }
 
-        let view = self.view();
-        let verdict = self.tables.features().into_iter().find_map(|feature| ask(feature, &view, &rights));
-        verdict.unwrap_or_else(|| rights.root())
+        ask(&self.view(), &rights).unwrap_or_else(|| rights.root())
     }
 
     /// Collects the commands of all features that are due.

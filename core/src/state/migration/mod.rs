@@ -22,7 +22,7 @@ pub(crate) use workers::offline as worker_offline;
 
 use super::{
     RecordKey,
-    feature::{Feature, Handled, Outcome, Restore, RestoreStep, not_mine},
+    feature::{Feature, Handled, Outcome, QueryOutcome, Restore, RestoreStep, not_mine},
     rights::{Rights, Verdict},
     shared::View,
     txn::ApplyTxn,
@@ -31,6 +31,7 @@ use crate::{
     command::LogCommand,
     level::{SOURCE_TLS_LEVEL, SOURCES_LEVEL, V2_LEVEL},
     limits::SOURCE_NOTES,
+    query::Query,
     refuse::{invalid, precondition},
     types::{ClusterTime, LeaseId},
 };
@@ -38,10 +39,7 @@ use pb::{
     change_sources_request::Change, client_reply::Body as Reply, client_request::Body as Request,
     lease::Holder,
 };
-use quorate_proto::{
-    v1 as pb,
-    v2::{self, added_request::Body as AddedRequest},
-};
+use quorate_proto::{v1 as pb, v2};
 use tables::Txn;
 
 /// What a change has done, and what not, in sentences.
@@ -59,20 +57,28 @@ impl Feature for Tables {
         }
     }
 
-    fn query(&self, _: &View<'_>, _: &Rights<'_>, _: ClusterTime, request: &Request) -> Option<Outcome> {
-        Some(match request {
-            Request::ListSources(request) => self.list_sources(request),
-            Request::ListWorkers(request) => self.list_workers(request),
+    fn query(
+        &self,
+        _: &View<'_>,
+        _: &Rights<'_>,
+        _: ClusterTime,
+        query: Query<'_>,
+        _: &mut v2::ReplyTail,
+    ) -> Option<QueryOutcome> {
+        let outcome = match query {
+            Query::ListSources(request) => self.list_sources(request),
+            Query::ListWorkers(request) => self.list_workers(request),
             _ => return None,
-        })
+        };
+        Some(outcome.map(Some))
     }
 
     fn authorize_command(&self, _: &View<'_>, rights: &Rights<'_>, command: &LogCommand) -> Option<Verdict> {
         permissions::authorize_command(rights, command)
     }
 
-    fn authorize_request(&self, _: &View<'_>, rights: &Rights<'_>, request: &Request) -> Option<Verdict> {
-        permissions::authorize_request(rights, request)
+    fn authorize_query(&self, _: &View<'_>, rights: &Rights<'_>, query: Query<'_>) -> Option<Verdict> {
+        permissions::authorize_query(rights, query)
     }
 
     fn audit(&self, command: &LogCommand, _: bool) -> Option<String> {
@@ -83,15 +89,6 @@ impl Feature for Tables {
         if let Reply::WorkerAssignment(assignment) = reply {
             tail.orders = self.orders_for(assignment);
         }
-    }
-
-    fn authorize_added_request(
-        &self,
-        _: &View<'_>,
-        rights: &Rights<'_>,
-        request: &AddedRequest,
-    ) -> Option<Verdict> {
-        permissions::authorize_added_request(rights, request)
     }
 
     fn lease_expired(&mut self, txn: &mut ApplyTxn<'_>, lease: &pb::Lease) {

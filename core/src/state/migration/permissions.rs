@@ -2,6 +2,7 @@
 
 use crate::{
     command::LogCommand,
+    query::Query,
     state::{
         Area,
         rights::{
@@ -11,29 +12,27 @@ use crate::{
     },
 };
 use pb::client_request::Body as Request;
-use quorate_proto::{
-    v1 as pb,
-    v2::{self, added_request::Body as AddedRequest},
-};
+use quorate_proto::{v1 as pb, v2};
 
-pub(crate) fn authorize_request(rights: &Rights<'_>, request: &Request) -> Option<Verdict> {
-    Some(match request {
-        Request::ChangeSources(_) => rights.area(Write, Area::Sources),
-        Request::ListSources(_) | Request::ListWorkers(_) => rights.area(Read, Area::Sources),
-        Request::RegisterWorker(pb::RegisterWorkerRequest { name, .. })
-        | Request::WorkerHeartbeat(pb::WorkerHeartbeatRequest { name, .. })
-        | Request::LeaveWorker(pb::LeaveWorkerRequest { name, .. }) => {
-            rights.key(Write, &Area::Workers.key(name))
-        }
+pub(crate) fn authorize_query(rights: &Rights<'_>, query: Query<'_>) -> Option<Verdict> {
+    Some(match query {
+        Query::ListSources(_) | Query::ListWorkers(_) => rights.area(Read, Area::Sources),
+        Query::WorkerHeartbeat(beat, _) => rights.key(Write, &Area::Workers.key(&beat.name)),
         _ => return None,
     })
 }
 
-pub(crate) fn authorize_added_request(rights: &Rights<'_>, request: &AddedRequest) -> Option<Verdict> {
-    let AddedRequest::WorkerHeartbeat(beat) = request else { return None };
-
-    let name = beat.released.as_ref().map_or("", |beat| &beat.name);
-    Some(rights.key(Write, &Area::Workers.key(name)))
+/// Checks the rights for the request in a [`LogCommand::Sources`].
+fn authorize_request(rights: &Rights<'_>, request: &Request) -> Option<Verdict> {
+    Some(match request {
+        Request::ChangeSources(_) => rights.area(Write, Area::Sources),
+        Request::RegisterWorker(pb::RegisterWorkerRequest { name, .. })
+        | Request::LeaveWorker(pb::LeaveWorkerRequest { name, .. }) => {
+            rights.key(Write, &Area::Workers.key(name))
+        }
+        // A heartbeat with news goes into the log.
+        other => authorize_query(rights, Query::from_v1(Some(other)))?,
+    })
 }
 
 pub(crate) fn authorize_command(rights: &Rights<'_>, command: &LogCommand) -> Option<Verdict> {

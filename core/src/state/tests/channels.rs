@@ -6,7 +6,7 @@ use super::{
     code,
 };
 use crate::{
-    command::{AddedCommand, Command, FullKind},
+    command::{AddedCommand, Command, FullProposal, LogProposal, Purpose},
     level::V2_LEVEL,
     limits::{MOVED_CHANNELS, REPORTED_SEGMENTS, TIMESTAMP_WINDOW_MS},
     state::{RestoreParams, Timers},
@@ -73,10 +73,8 @@ impl World {
 
     /// Applies what is due about the catalog, until nothing is. Returns how many entries that took.
     pub(super) fn tend(&mut self) -> usize {
-        let is_ours = |kind| {
-            [FullKind::TendCatalog, FullKind::PlaceSegments, crate::lead::ProposalKind::CleanCatalog.into()]
-                .contains(&kind)
-        };
+        let is_ours =
+            |kind| [Purpose::TendCatalog, Purpose::PlaceSegments, Purpose::CleanCatalog].contains(&kind);
 
         for entries in 0..1_000 {
             let mut due = Vec::new();
@@ -90,6 +88,7 @@ impl World {
                 self.state.check().unwrap();
                 return entries;
             };
+            let command = FullProposal::from(LogProposal::new(ClusterTime(0), 0, command)).command;
             assert!(self.apply_full(None, command).has_touched(), "what is due has an effect");
         }
         panic!("the leader does not come to rest");

@@ -10,6 +10,7 @@ use crate::{
     level::{EXTENDED_LEVEL, SAFEGUARDS_LEVEL},
     limits::CHOSEN_PORTS,
     offer,
+    query::Query,
     state::Area,
 };
 use quorate_proto::etcd::permission::Type;
@@ -343,7 +344,11 @@ fn a_user_publishes_only_keys_of_its_own_and_lists_only_its_own_endpoints() {
     let mut list = pb::ListEndpointsRequest { limit: 1, ..Default::default() };
     for next in ["web/0", ""] {
         let request = pb::ClientRequest { body: Some(list.clone().into()) };
-        let reply = world.state.query_as(&caller("ann"), &request, ClusterTime(0)).body;
+        let reply = world
+            .state
+            .query_as(&caller("ann"), Query::from_v1(request.body.as_ref()), ClusterTime(0))
+            .reply
+            .body;
         let Some(Body::ListEndpoints(page)) = reply else { panic!("{reply:?}") };
         assert_eq!((page.endpoints[0].job.as_str(), page.next.as_str()), ("web", next));
         list.after = page.next;

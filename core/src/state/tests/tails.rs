@@ -9,6 +9,7 @@ use crate::{
     command::{AddedCommand, applied_definition},
     level::V2_LEVEL,
     limits::{NAME_BYTES, OPTION_ITEMS, PAGE_BYTES, PAGE_ITEMS, REQUEST_BYTES},
+    query::Query,
     state::{Area, RestoreParams},
     trace::TraceEvent,
 };
@@ -359,7 +360,10 @@ fn a_definition_needs_the_rights_of_a_specification_and_gets_its_audit_line() {
     ] {
         world.permit("ann", mode, right);
         let plan = plan_request("web", web.clone());
-        assert_eq!(world.state.may_ask_added(&caller("ann"), &plan).is_ok(), may_plan);
+        assert_eq!(
+            world.state.may_query(&caller("ann"), Query::from_v2(plan.body.as_ref())).is_ok(),
+            may_plan
+        );
 
         let command = apply_command("web", web.clone()).asked_by(caller("ann").into());
         let applied = world.client_full(command).released;
@@ -383,7 +387,7 @@ fn a_heartbeat_of_either_package_needs_the_same_right() {
     for request in [v2::AddedRequest::from(executor), worker.into()] {
         let released = request.to_released().unwrap().unwrap().body.unwrap();
         for (user, may) in [("ann", true), ("bob", false)] {
-            let verdict = world.state.may_ask_added(&caller(user), &request);
+            let verdict = world.state.may_query(&caller(user), Query::from_v2(request.body.as_ref()));
             assert_eq!(verdict.is_ok(), may, "{user}: {request:?}");
             assert_eq!(verdict, world.state.may_ask(&caller(user), &released));
         }

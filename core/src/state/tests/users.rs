@@ -4,6 +4,7 @@ use super::*;
 use crate::{
     level::{KEYS_LEVEL, USERS_LEVEL},
     limits::{TOKEN_KEY_BYTES, USER_ROLES},
+    query::Query,
     state::{Area, ROOT},
     trace::TraceEvent,
 };
@@ -186,7 +187,7 @@ fn pages_of_a_list_name_only_what_their_caller_may_read() {
         world.permit("bob", Type::Read, prefix);
     }
     let ask = |body| {
-        world.state.query_as(&caller("bob"), &pb::ClientRequest { body: Some(body) }, world.state.time()).body
+        world.state.query_as(&caller("bob"), Query::from_v1(Some(&body)), world.state.time()).reply.body
     };
 
     for (after, next) in [("", "db"), ("db", "web-1"), ("web-1", "")] {

@@ -1,8 +1,12 @@
 //! The inputs and outputs of a [`Node`](crate::Node).
 
-mod full;
+mod io;
 
-pub use full::{FullInput, FullOutput};
+pub use io::{NodeInput, NodeOutput};
+
+// Former names.
+#[doc(no_inline)]
+pub use self::{NodeInput as FullInput, NodeOutput as FullOutput};
 
 pub use crate::{
     config::{
@@ -44,7 +48,7 @@ pub struct Recovered {
     pub snapshot: Option<Snapshot>,
 }
 
-/// What a driver hands to [`Node::step`](crate::Node::step).
+/// The inputs that every driver knows. Each converts into a [`NodeInput`].
 #[derive(Clone, Debug)]
 pub enum Input {
     /// The time of [`next_deadline`](crate::Node::next_deadline) has come. Too early is harmless.
@@ -169,7 +173,7 @@ pub enum Lane {
     Bulk,
 }
 
-/// What a driver takes from [`Node::poll_output`](crate::Node::poll_output), in this order.
+/// The outputs that every driver knows. They arrive in [`NodeOutput::Released`].
 #[derive(Clone, Debug)]
 pub enum Output {
     /// A message to a peer. It may be lost, delayed, repeated and reordered.

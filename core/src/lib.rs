@@ -126,8 +126,12 @@ pub use quorate_election_core as election;
 #[doc(inline)]
 pub use quorate_raft as raft;
 
-pub use contract::{Config, FullInput, FullOutput, Input, Output};
+pub use contract::{Config, Input, NodeInput, NodeOutput, Output};
 pub use node::Node;
+
+// Former names.
+#[doc(no_inline)]
+pub use contract::{FullInput, FullOutput};
 
 #[cfg(test)]
 mod tests {

@@ -5,7 +5,7 @@ mod handover;
 
 pub(super) use handover::HandedAttempt;
 
-use super::{AgentOutput, FullAgentOutput, ProcessEvent, health::Health, keys::attempt_key};
+use super::{AgentOutput, ExecutorOutput, ProcessEvent, health::Health, keys::attempt_key};
 use crate::{
     limits,
     mark::{self, CoverageMark},
@@ -37,11 +37,11 @@ impl Launch {
         self.tail.as_ref().is_some_and(|tail| tail.disconnect.is_some())
     }
 
-    fn start(self, attempt: AttemptId, deadline: Time) -> FullAgentOutput {
+    fn start(self, attempt: AttemptId, deadline: Time) -> ExecutorOutput {
         let deadline = if self.outlives_lease() { Time::FAR } else { deadline };
         let Self { specification, tail } = self;
         match tail {
-            Some(tail) => FullAgentOutput::Start { attempt, specification, tail, deadline },
+            Some(tail) => ExecutorOutput::Start { attempt, specification, tail, deadline },
             None => AgentOutput::Start { attempt, specification, deadline }.into(),
         }
     }
@@ -199,7 +199,7 @@ fn extension_of(specification: &pb::JobSpecification) -> pb::JobExtension {
     specification.options().extension()
 }
 
-type Outputs = VecDeque<FullAgentOutput>;
+type Outputs = VecDeque<ExecutorOutput>;
 
 /// All attempts that an agent holds: at most [`limits::HEARTBEAT_REPORTS`].
 #[derive(Clone, Debug, Default)]

@@ -71,7 +71,7 @@ impl Agent {
         Some(handover.encode_to_vec())
     }
 
-    /// Like [`full`](Self::full), under the registration of an executor, with a whole lease and no attempt. It stands for that
+    /// Like [`start`](Self::start), under the registration of an executor, with a whole lease and no attempt. It stands for that
     /// executor in a simulation. In the real cluster, both would run the tasks.
     #[must_use]
     pub fn in_place_of(executor: &pb::Executor, config: AgentConfig, seed: u64, now: Now) -> Self {
@@ -85,13 +85,13 @@ impl Agent {
         Self::resume(config, seed, now, &handover.encode_to_vec()).expect("a program reads its own handover")
     }
 
-    /// Like [`full`](Self::full), after [`hand_over`](Self::hand_over) on the same clock. The settings that were registered must be the same.
+    /// Like [`start`](Self::start), after [`hand_over`](Self::hand_over) on the same clock. The settings that were registered must be the same.
     ///
     /// # Errors
     /// The bytes are not understood.
     pub fn resume(config: AgentConfig, seed: u64, now: Now, bytes: &[u8]) -> Result<Self, String> {
         let handover = Handover::decode(bytes).map_err(|error| error.to_string())?;
-        let mut agent = Self::full(config, seed, now);
+        let mut agent = Self::start(config, seed, now);
         if handover.executor == 0 {
             return Ok(agent);
         }

@@ -175,7 +175,7 @@ impl Agent {
             request.level = SHIPPED_LEVEL;
             request.measured = self.measured.take();
             request.images.extend(serving.images.values().flatten().cloned());
-            self.ask_added(request.into(), timeout)
+            self.ask_v2(request.into(), timeout)
         } else {
             self.ask(client_request::Body::Heartbeat(released), timeout)
         };

@@ -1,7 +1,7 @@
 //! The images that an agent fetches ahead of a change, and what it tells the masters of those that it has.
 
 use super::{
-    Agent, FullAgentOutput, Stage,
+    Agent, ExecutorOutput, Stage,
     keys::{attempt_id, attempt_key},
 };
 use crate::{limits::MESSAGE_BYTES, types::AttemptId};
@@ -29,7 +29,7 @@ impl Agent {
         for ((attempt, order), container) in orders {
             if let Entry::Vacant(entry) = serving.images.entry((attempt.clone(), order)) {
                 entry.insert(None);
-                self.outputs.push_back(FullAgentOutput::Fetch {
+                self.outputs.push_back(ExecutorOutput::Fetch {
                     attempt,
                     order,
                     container: Box::new(container.clone()),

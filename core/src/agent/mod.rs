@@ -13,18 +13,22 @@
 mod attempts;
 mod calls;
 mod desired;
-mod full;
 mod handover;
 mod health;
 mod heartbeat;
 mod images;
+mod io;
 mod keys;
 mod session;
 #[cfg(test)]
 mod tests;
 pub mod worker;
 
-pub use full::{FullAgentInput, FullAgentOutput};
+pub use io::{ExecutorInput, ExecutorOutput};
+
+// Former names.
+#[doc(no_inline)]
+pub use self::{ExecutorInput as FullAgentInput, ExecutorOutput as FullAgentOutput};
 
 use crate::{
     config::LeaseTimes,
@@ -250,8 +254,8 @@ pub struct Agent {
     config: AgentConfig,
     incarnations: Rng,
     jitter: Rng,
-    outputs: VecDeque<FullAgentOutput>,
-    /// The driver starts attempts with the tails of their jobs. See [`full`](Self::full).
+    outputs: VecDeque<ExecutorOutput>,
+    /// The driver starts attempts with the tails of their jobs. See [`start`](Self::start).
     takes_tails: bool,
     last_key: RequestKey,
     stage: Stage,
@@ -283,8 +287,8 @@ enum Stage {
 }
 
 impl Agent {
-    /// Starts without an id; the first output asks for one. Two runs of one executor need two seeds: the incarnation
-    /// is drawn from it.
+    /// Like [`start`](Self::start), for a driver that knows only [`AgentOutput`]. Such an agent reports no
+    /// feature level, and so gets no tasks of jobs with extension fields.
     #[must_use]
     pub fn new(config: AgentConfig, seed: u64, now: Now) -> Self {
         let mut incarnations = Rng::new(seed, PURPOSE_INCARNATION);
@@ -309,33 +313,28 @@ impl Agent {
         agent
     }
 
-    /// Like [`new`](Self::new), for a driver that uses [`step_full`](Self::step_full) and [`poll_full`](Self::poll_full). Only
-    /// such an agent names its feature level in its heartbeats, and so gets the tasks of jobs with a tail.
+    /// Starts without an id; the first output asks for one. Two runs of one executor need two seeds, because
+    /// the incarnation is drawn from the seed.
     #[must_use]
-    pub fn full(config: AgentConfig, seed: u64, now: Now) -> Self {
+    pub fn start(config: AgentConfig, seed: u64, now: Now) -> Self {
         Self { takes_tails: true, ..Self::new(config, seed, now) }
     }
 
-    /// Takes one input. Drain `poll_output` before the next.
-    pub fn step(&mut self, now: Now, input: AgentInput) {
-        self.step_full(now, input.into());
-    }
-
-    /// Like [`step`](Self::step), for any input.
-    pub fn step_full(&mut self, now: Now, input: FullAgentInput) {
+    /// Handles one input. Drain [`next_output`](Self::next_output) before the next.
+    pub fn process(&mut self, now: Now, input: ExecutorInput) {
         let now = now.time;
         // The lease is checked first: an input that arrives after the deadline must not start or renew anything.
         self.check_lease(now);
 
         match input {
-            FullAgentInput::Released(input) => self.on_released(now, input),
-            FullAgentInput::Reply { key, reply } => {
+            ExecutorInput::Released(input) => self.on_basic_input(now, input),
+            ExecutorInput::Reply { key, reply } => {
                 let (reply, tail) = reply.map(|reply| reply.into_parts()).unzip();
                 self.on_reply(now, key, reply, &tail.unwrap_or_default());
             }
-            FullAgentInput::Measured(measured) => self.measured = Some(*measured),
-            FullAgentInput::Fetched { attempt, order, digest } => self.on_fetched(attempt, order, digest),
-            FullAgentInput::PreDispatch { key, request } => self.on_pre_dispatch(now, key, *request),
+            ExecutorInput::Measured(measured) => self.measured = Some(*measured),
+            ExecutorInput::Fetched { attempt, order, digest } => self.on_fetched(attempt, order, digest),
+            ExecutorInput::PreDispatch { key, request } => self.on_pre_dispatch(now, key, *request),
         }
 
         self.check_lease(now);
@@ -343,18 +342,7 @@ impl Agent {
     }
 
     /// The next output, until there is none.
-    ///
-    /// # Panics
-    /// The agent is from [`full`](Self::full), and its next output is one that only [`poll_full`](Self::poll_full) can return.
-    pub fn poll_output(&mut self) -> Option<AgentOutput> {
-        let FullAgentOutput::Released(output) = self.poll_full()? else {
-            panic!("an agent from `Agent::full` must be polled with `poll_full`");
-        };
-        Some(output)
-    }
-
-    /// Like [`poll_output`](Self::poll_output), for any output.
-    pub fn poll_full(&mut self) -> Option<FullAgentOutput> {
+    pub fn next_output(&mut self) -> Option<ExecutorOutput> {
         self.outputs.pop_front()
     }
 
@@ -426,7 +414,7 @@ impl Agent {
         self.attempts.iter().map(|(id, attempt)| (id.clone(), attempt.phase()))
     }
 
-    fn on_released(&mut self, now: Time, input: AgentInput) {
+    fn on_basic_input(&mut self, now: Time, input: AgentInput) {
         match input {
             AgentInput::Deadline => {}
             AgentInput::Reply { key, reply } => {
@@ -532,10 +520,10 @@ impl Agent {
     }
 
     /// Like [`ask`](Self::ask), for a request of `quorate.v2`.
-    fn ask_added(&mut self, request: v2::AddedRequest, timeout: Duration) -> RequestKey {
+    fn ask_v2(&mut self, request: v2::AddedRequest, timeout: Duration) -> RequestKey {
         self.last_key = self.last_key.next();
         let request = Box::new(request);
-        self.outputs.push_back(FullAgentOutput::Request { key: self.last_key, request, timeout });
+        self.outputs.push_back(ExecutorOutput::Request { key: self.last_key, request, timeout });
         self.last_key
     }
 

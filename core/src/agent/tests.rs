@@ -16,7 +16,7 @@ struct World {
     now: Time,
     outputs: Vec<AgentOutput>,
     /// Those that only an agent from [`Agent::full`] has.
-    added: Vec<FullAgentOutput>,
+    added: Vec<ExecutorOutput>,
     calls: u64,
 }
 
@@ -110,7 +110,7 @@ impl World {
     fn drain(&mut self) {
         while let Some(output) = self.agent.poll_full() {
             match output {
-                FullAgentOutput::Released(output) => self.outputs.push(output),
+                ExecutorOutput::Released(output) => self.outputs.push(output),
                 added => {
                     assert!(self.agent.takes_tails, "{added:?}");
                     self.added.push(added);

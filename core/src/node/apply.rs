@@ -4,7 +4,7 @@ use super::{Divergence, Node, ticks};
 use crate::{
     codec,
     command::LogCommand,
-    contract::{Entry, FullOutput, Output, StopReason},
+    contract::{Entry, NodeOutput, Output, StopReason},
     level::V2_LEVEL,
     limits,
     mark::{self, CoverageMark},
@@ -116,7 +116,7 @@ impl Node {
             self.trace(event);
         }
         for event in events.into_iter().filter(|_| self.news.is_new(index)) {
-            self.outputs.push_back(FullOutput::Event(event));
+            self.outputs.push_back(NodeOutput::Event(event));
         }
 
         for key in &applied.touched {

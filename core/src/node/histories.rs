@@ -4,7 +4,7 @@
 
 use super::Node;
 use crate::{
-    contract::{FullOutput, Lane, Recovered},
+    contract::{Lane, NodeOutput, Recovered},
     identity::{
         DirectoryStatus,
         histories::{self, Ruling, Uptime},
@@ -84,7 +84,7 @@ fn remember(clusters: &mut Vec<u64>, cluster: u64) -> bool {
 
 impl Node {
     /// This node's history. When a peer of another cluster refuses this node, a driver gives each of the two the
-    /// other's history as [`FullInput::History`](crate::FullInput::History).
+    /// other's history as [`NodeInput::History`](crate::NodeInput::History).
     #[must_use]
     pub fn history(&self) -> v2::History {
         let Histories { provenance, first_revision, overruled, .. } = &self.histories;
@@ -123,7 +123,7 @@ impl Node {
     }
 
     /// The provenance, if it has changed since the last call. A driver stores it durably, and makes it the first
-    /// input after each start: [`FullInput::Provenance`](crate::FullInput::Provenance).
+    /// input after each start: [`NodeInput::Provenance`](crate::NodeInput::Provenance).
     pub fn poll_provenance(&mut self) -> Option<v2::Provenance> {
         core::mem::take(&mut self.histories.is_unsaved).then(|| self.histories.provenance.clone())
     }
@@ -257,7 +257,7 @@ impl Node {
         let body = v2::envelope::Body::History(history);
         let envelope =
             Box::new(message!(v2::Envelope { head: Some(self.envelope_for(to)), body: Some(body) }));
-        self.outputs.push_back(FullOutput::Send { to, lane: Lane::Control, envelope });
+        self.outputs.push_back(NodeOutput::Send { to, lane: Lane::Control, envelope });
     }
 
     /// Handles a history that has arrived on a stream. Its sender need not be admitted.

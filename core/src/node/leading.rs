@@ -3,7 +3,7 @@
 use super::Node;
 use crate::{
     command::{LogCommand, Purpose},
-    contract::{FullOutput, Output},
+    contract::{NodeOutput, Output},
     lead::dispatch::OutgoingCall,
     mark::{self, CoverageMark},
     point::Failpoint,
@@ -62,14 +62,14 @@ impl Node {
     }
 
     /// The output for a call. An attempt with a tail is handed over in `quorate.v2`.
-    fn call_output(&self, OutgoingCall { key, address, call }: OutgoingCall) -> FullOutput {
+    fn call_output(&self, OutgoingCall { key, address, call }: OutgoingCall) -> NodeOutput {
         if let Some(pb::executor_call::Body::PreDispatch(released)) = &call.body
             && let Some(tail) = released.attempt.as_ref().and_then(|attempt| self.state.attempt_tail(attempt))
         {
             let mut request = Box::<v2::PreDispatchRequest>::default();
             request.released = Some(released.clone());
             request.tail = Some(tail.clone());
-            return FullOutput::PreDispatch { key, address, request };
+            return NodeOutput::PreDispatch { key, address, request };
         }
         Output::Call { key, address, call: Box::new(call) }.into()
     }

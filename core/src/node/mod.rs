@@ -54,7 +54,7 @@ mod wire;
 mod workers;
 
 use crate::{
-    contract::{Config, FullInput, FullOutput, Input, LogPosition, Output, Reason, Recovered, StopReason},
+    contract::{Config, Input, LogPosition, NodeInput, NodeOutput, Output, Reason, Recovered, StopReason},
     fingerprint::Fingerprint,
     identity::{DirectoryStatus, Identity, Verdict},
     lead::LeaderState,
@@ -149,44 +149,18 @@ pub struct Node {
     now: Now,
 }
 
-/// The configuration of a node whose driver knows only [`Input`] and [`Output`]. It announces no level above 9, unless its state
-/// has one already.
-pub(crate) fn released_config(config: Config, recovered: &Recovered) -> Config {
-    let reached = recovered.snapshot.as_ref().map_or(0, |snapshot| snapshot.state.feature_level());
-    Config { level: config.level.min(reached.max(V2_LEVEL - 1)), ..config }
-}
-
 impl Node {
-    /// A node that starts. `config` must be [valid](Config::validate). The same arguments and the same steps give the
-    /// same outputs. Drain [`poll_output`](Self::poll_output) before the first step.
+    /// Starts a node that supports every feature level up to that of `config`, which must be
+    /// [valid](Config::validate). The same arguments and the same steps give the same outputs. Drain
+    /// [`next_output`](Self::next_output) before the first step.
     ///
-    /// Such a node keeps its cluster at feature level 9, because its driver may not carry what higher levels need: see
-    /// [`full`](Self::full).
+    /// A driver that keeps values in files sets `checkpoint_bytes`. From
+    /// [`VALUE_FILES_LEVEL`](crate::level::VALUE_FILES_LEVEL) on, each state that the node asks to be saved
+    /// is then a [`Checkpoint`](crate::state::Checkpoint), and one is due after that many bytes of log. The
+    /// driver reports each with [`feed_stored`](Self::feed_stored), and does the work of
+    /// [`poll_cold_work`](Self::poll_cold_work).
     #[must_use]
-    pub fn new(config: Config, recovered: Recovered, seed: u64, now: Now) -> Self {
-        Self::full(released_config(config, &recovered), recovered, seed, now, None)
-    }
-
-    /// Like [`new`](Self::new), for a driver that keeps values in files. From
-    /// [`VALUE_FILES_LEVEL`](crate::level::VALUE_FILES_LEVEL) on, each state that the node asks to be saved is a
-    /// [`Checkpoint`](crate::state::Checkpoint), and one is due after `checkpoint_bytes` of log. The driver reports each with
-    /// [`feed_stored`](Self::feed_stored), and does the work of [`poll_cold_work`](Self::poll_cold_work).
-    #[must_use]
-    pub fn with_value_files(
-        config: Config,
-        recovered: Recovered,
-        seed: u64,
-        now: Now,
-        checkpoint_bytes: u64,
-    ) -> Self {
-        Self::full(released_config(config, &recovered), recovered, seed, now, Some(checkpoint_bytes))
-    }
-
-    /// A node that supports every feature level up to that of its configuration. Its driver uses [`step_full`](Self::step_full),
-    /// [`feed_full`](Self::feed_full) and [`poll_full`](Self::poll_full). With `checkpoint_bytes`, it is like one from
-    /// [`with_value_files`](Self::with_value_files).
-    #[must_use]
-    pub fn full(
+    pub fn start(
         config: Config,
         recovered: Recovered,
         seed: u64,
@@ -283,35 +257,25 @@ impl Node {
         node
     }
 
-    /// Takes one input, and does everything that follows from it: the one mutation. Drain [`poll_output`](Self::poll_output)
-    /// before the next step.
-    pub fn step(&mut self, now: Now, input: Input) {
-        self.step_full(now, input.into());
-    }
-
-    /// Like [`step`](Self::step), with any input.
-    pub fn step_full(&mut self, now: Now, input: FullInput) {
+    /// Takes one *step*: handles an input, and does everything that follows from it. Drain
+    /// [`next_output`](Self::next_output) before the next step.
+    pub fn process(&mut self, now: Now, input: NodeInput) {
         if self.stopped {
             return;
         }
 
         self.begin(now);
-        self.take_full(input);
+        self.take(input);
         self.finish();
         self.turn_effort = 0;
         self.end_step();
     }
 
-    /// The first half of [`step`](Self::step): takes an input that is followed by others at once, and applies what it has
+    /// The first half of [`process`](Self::process): takes an input that is followed by others at once, and applies what it has
     /// committed. A batch must end with a step, which does the rest for all inputs together: their entries leave in one message
     /// to each peer, and in one write.
-    pub fn feed(&mut self, now: Now, input: Input) {
+    pub fn process_batched(&mut self, now: Now, input: NodeInput) {
         self.feed_with(now, |node| node.take(input));
-    }
-
-    /// Like [`feed`](Self::feed), with any input.
-    pub fn feed_full(&mut self, now: Now, input: FullInput) {
-        self.feed_with(now, |node| node.take_full(input));
     }
 
     fn feed_with(&mut self, now: Now, take: impl FnOnce(&mut Self)) {
@@ -360,21 +324,21 @@ impl Node {
         now.since(self.next_deadline().map_or(Time::FAR, |(at, _)| at.max(self.now.time)))
     }
 
-    fn take_full(&mut self, input: FullInput) {
+    /// Hands an input to the part of the node that it concerns.
+    fn take(&mut self, input: NodeInput) {
         match input {
-            FullInput::Released(input) => self.take(input),
-            FullInput::UncertainTail => self.raft.distrust_tail(),
-            FullInput::Peer(envelope) => self.peer_v2(*envelope),
-            FullInput::History(other) => self.meet(&other),
-            FullInput::Provenance(stored) => self.provenance_loaded(*stored),
-            FullInput::Request(key, caller, request) => {
+            NodeInput::Released(input) => self.take_basic(input),
+            NodeInput::UncertainTail => self.raft.distrust_tail(),
+            NodeInput::Peer(envelope) => self.peer_v2(*envelope),
+            NodeInput::History(other) => self.meet(&other),
+            NodeInput::Provenance(stored) => self.provenance_loaded(*stored),
+            NodeInput::Request(key, caller, request) => {
                 self.asked(Requester::Client(key), Caller(caller), Request::V2(request));
             }
         }
     }
 
-    /// Hands an input to the part of the node that it concerns.
-    fn take(&mut self, input: Input) {
+    fn take_basic(&mut self, input: Input) {
         match input {
             Input::Deadline => {
                 self.raft.deadline();
@@ -547,12 +511,7 @@ impl Node {
     }
 
     /// The next output, until there is none. Never fails, never blocks.
-    pub fn poll_output(&mut self) -> Option<Output> {
-        core::iter::from_fn(|| self.poll_full()).find_map(FullOutput::into_released)
-    }
-
-    /// Like [`poll_output`](Self::poll_output), with all outputs.
-    pub fn poll_full(&mut self) -> Option<FullOutput> {
+    pub fn next_output(&mut self) -> Option<NodeOutput> {
         self.outputs.pop_front()
     }
 

@@ -2,7 +2,7 @@
 
 use super::{Node, compat::Forward, waiting::Requester, wire::Request};
 use crate::{
-    contract::{FullOutput, Lane, Output},
+    contract::{Lane, NodeOutput, Output},
     identity::DirectoryStatus,
     level::V2_LEVEL,
     mark::{self, CoverageMark},
@@ -247,7 +247,7 @@ impl Node {
         let mut envelope = Box::<v2::Envelope>::default();
         envelope.head = Some(self.envelope_for(to));
         envelope.body = Some(body);
-        self.outputs.push_back(FullOutput::Send { to, lane: Lane::Data, envelope });
+        self.outputs.push_back(NodeOutput::Send { to, lane: Lane::Data, envelope });
     }
 
     /// An envelope without a body.

@@ -2,7 +2,7 @@
 
 use super::{Node, Refused, refuse::refused, waiting::Requester};
 use crate::{
-    contract::{FullOutput, Lane, Output},
+    contract::{Lane, NodeOutput, Output},
     level::V2_LEVEL,
     query::Response,
 };
@@ -30,7 +30,7 @@ impl Node {
         match requester {
             Requester::Client(key) => {
                 self.waiting.clients.remove(&key);
-                self.outputs.push_back(FullOutput::Reply { key, reply: Box::new(reply), tail });
+                self.outputs.push_back(NodeOutput::Reply { key, reply: Box::new(reply), tail });
             }
             Requester::Peer { node, id } if self.shares_v2_with(node) => {
                 let mut answer = v2::ForwardReply::default();

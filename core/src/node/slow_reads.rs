@@ -3,7 +3,7 @@
 //! It hands over, and does not just step down: if all disks are slow, nobody takes over, and it goes on renewing leases.
 
 use super::Node;
-use crate::{contract::FullOutput, trace::AddedEvent, types::Time};
+use crate::{contract::NodeOutput, trace::AddedEvent, types::Time};
 use core::time::Duration;
 use std::collections::BTreeMap;
 
@@ -76,7 +76,7 @@ impl Node {
 
         if gives_way {
             self.values.open.patient_until = self.now.time + HAND_OVER_PAUSE;
-            self.outputs.push_back(FullOutput::Event(why));
+            self.outputs.push_back(NodeOutput::Event(why));
         }
     }
 

@@ -50,7 +50,7 @@ struct Cluster {
     handed_over: Vec<v2::PreDispatchRequest>,
     events: Vec<AddedEvent>,
     /// Arrives at the next leader before that has committed its first entry.
-    for_new_leader: Option<FullInput>,
+    for_new_leader: Option<NodeInput>,
     forwards: usize,
     now: Now,
     next_key: u64,
@@ -113,7 +113,7 @@ impl Cluster {
 
     /// Carries out all outputs, and those that follow from them, until there are none.
     fn settle(&mut self) {
-        let mut inputs: VecDeque<(NodeId, FullInput)> = VecDeque::new();
+        let mut inputs: VecDeque<(NodeId, NodeInput)> = VecDeque::new();
         loop {
             for id in Vec::from_iter(self.nodes.keys().copied()) {
                 while let Some(output) = self.nodes.get_mut(&id).and_then(Node::poll_full) {
@@ -135,21 +135,21 @@ impl Cluster {
     }
 
     /// Carries out one output of a node. Returns the input that follows from it, and the node that gets it.
-    fn carry_out(&mut self, id: NodeId, output: FullOutput) -> Option<(NodeId, FullInput)> {
+    fn carry_out(&mut self, id: NodeId, output: NodeOutput) -> Option<(NodeId, NodeInput)> {
         match output {
-            FullOutput::Released(output) => {
+            NodeOutput::Released(output) => {
                 return self.carry_out_released(id, output).map(|(to, input)| (to, input.into()));
             }
-            FullOutput::Send { to, envelope, .. } => {
+            NodeOutput::Send { to, envelope, .. } => {
                 assert!(self.nodes[&to].config.level >= V2_LEVEL, "node {to} cannot read {envelope:?}");
-                return self.connects(id, to).then_some((to, FullInput::Peer(envelope)));
+                return self.connects(id, to).then_some((to, NodeInput::Peer(envelope)));
             }
-            FullOutput::Reply { key, reply, tail } => {
+            NodeOutput::Reply { key, reply, tail } => {
                 self.replies.insert(key, *reply);
                 self.tails.insert(key, *tail);
             }
-            FullOutput::PreDispatch { request, .. } => self.handed_over.push(*request),
-            FullOutput::Event(event) => self.events.push(event),
+            NodeOutput::PreDispatch { request, .. } => self.handed_over.push(*request),
+            NodeOutput::Event(event) => self.events.push(event),
         }
         None
     }

@@ -54,12 +54,12 @@ impl Node {
         self.values.queued.pop_front()
     }
 
-    /// Like [`feed`](Self::feed), with the result of [`ColdWork`].
+    /// Like [`process_batched`](Self::process_batched), with the result of [`ColdWork`].
     pub fn feed_cold(&mut self, now: Now, result: ColdResult) {
         self.feed_with(now, |node| node.cold_done(result));
     }
 
-    /// Like [`feed`](Self::feed): the checkpoint at this position has stored these values, so they leave memory. The driver says
+    /// Like [`process_batched`](Self::process_batched): the checkpoint at this position has stored these values, so they leave memory. The driver says
     /// so before it reports `SnapshotSaved`.
     pub fn feed_stored(&mut self, now: Now, at: LogPosition, stored: StoredValues) {
         self.feed_with(now, |node| {
@@ -72,7 +72,7 @@ impl Node {
         });
     }
 
-    /// Like [`feed`](Self::feed): the disk had no room for the checkpoint at this position. The node asks for one of its present
+    /// Like [`process_batched`](Self::process_batched): the disk had no room for the checkpoint at this position. The node asks for one of its present
     /// state instead, of which more may be deleted.
     pub fn feed_unsaved(&mut self, now: Now, at: LogPosition) {
         self.feed_with(now, |node| {
@@ -85,7 +85,7 @@ impl Node {
         });
     }
 
-    /// Like [`feed`](Self::feed): the files have work for a checkpoint. The next step begins one, unless one is under way.
+    /// Like [`process_batched`](Self::process_batched): the files have work for a checkpoint. The next step begins one, unless one is under way.
     pub fn feed_checkpoint_wanted(&mut self, now: Now) {
         self.feed_with(now, |node| node.values.collect_at = Some(node.now.time));
     }

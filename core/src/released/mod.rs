@@ -35,9 +35,11 @@ macro_rules! conversions {
     };
 }
 
+mod agent;
 pub(crate) mod codec;
 pub(crate) mod command;
 pub(crate) mod command_v2;
 pub(crate) mod lead;
+mod node;
 pub(crate) mod proposal;
 pub(crate) mod state;

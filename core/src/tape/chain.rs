@@ -1,7 +1,7 @@
 //! The chain of hashes over inputs and outputs.
 
 use super::output;
-use crate::contract::{FullOutput, Output};
+use crate::contract::{NodeOutput, Output};
 use core::hash::Hasher;
 use siphasher::sip::SipHasher13;
 
@@ -39,8 +39,8 @@ impl Chain {
     }
 
     /// Like [`output`](Self::output), with any output.
-    pub(super) fn full_output(&mut self, output: &FullOutput) {
-        let stops = matches!(output, FullOutput::Released(Output::Stop(_)));
+    pub(super) fn full_output(&mut self, output: &NodeOutput) {
+        let stops = matches!(output, NodeOutput::Released(Output::Stop(_)));
         self.add(stops, |bytes| output::push_full(bytes, output));
     }
 

@@ -3,7 +3,7 @@
 use super::output::pair;
 use crate::{
     codec::{CodecError, pack, unpack_front},
-    contract::{FullInput, Input, LogPosition},
+    contract::{Input, LogPosition, NodeInput},
     limits::SNAPSHOT_CHUNK_BYTES,
     state::State,
     types::{CallKey, Index, NodeId, Now, RequestKey, Term, Time, WriteId},
@@ -32,8 +32,8 @@ mod tag {
     pub(super) const SNAPSHOT_TOO_NEW: u8 = 17;
     pub(super) const CHUNK_REFUSED: u8 = 18;
     pub(super) const REQUEST_AS: u8 = 19;
-    pub(super) const ADDED_PEER: u8 = 20;
-    pub(super) const ADDED_REQUEST: u8 = 21;
+    pub(super) const PEER_V2: u8 = 20;
+    pub(super) const REQUEST_V2: u8 = 21;
     pub(super) const HISTORY: u8 = 22;
     pub(super) const PROVENANCE: u8 = 23;
     pub(super) const UNCERTAIN_TAIL: u8 = 24;
@@ -104,31 +104,31 @@ pub(super) fn push(into: &mut Vec<u8>, now: Now, input: &Input, chunks: u64) {
 }
 
 /// Like [`push`], with any input.
-pub(super) fn push_full(into: &mut Vec<u8>, now: Now, input: &FullInput, chunks: u64) {
+pub(super) fn push_full(into: &mut Vec<u8>, now: Now, input: &NodeInput, chunks: u64) {
     match input {
-        FullInput::Released(input) => push(into, now, input, chunks),
-        FullInput::UncertainTail => {
+        NodeInput::Released(input) => push(into, now, input, chunks),
+        NodeInput::UncertainTail => {
             push_time(into, now);
             into.put_u8(tag::UNCERTAIN_TAIL);
         }
-        FullInput::Peer(envelope) => {
+        NodeInput::Peer(envelope) => {
             push_time(into, now);
-            into.put_u8(tag::ADDED_PEER);
+            into.put_u8(tag::PEER_V2);
             push_message(into, &**envelope);
         }
-        FullInput::History(history) => {
+        NodeInput::History(history) => {
             push_time(into, now);
             into.put_u8(tag::HISTORY);
             push_message(into, &**history);
         }
-        FullInput::Provenance(provenance) => {
+        NodeInput::Provenance(provenance) => {
             push_time(into, now);
             into.put_u8(tag::PROVENANCE);
             push_message(into, &**provenance);
         }
-        FullInput::Request(key, caller, request) => {
+        NodeInput::Request(key, caller, request) => {
             push_time(into, now);
-            push_head(into, tag::ADDED_REQUEST, &(key, caller.as_ref().map(|it| it.encode_to_vec())));
+            push_head(into, tag::REQUEST_V2, &(key, caller.as_ref().map(|it| it.encode_to_vec())));
             push_message(into, &**request);
         }
     }
@@ -149,7 +149,7 @@ fn push_message(into: &mut Vec<u8>, message: &impl Message) {
 }
 
 /// Decodes a step's time and input. `chunks`: the snapshot chunks recorded before the step, which must use up all of them.
-pub(super) fn parse(bytes: &Bytes, chunks: &mut Vec<Bytes>) -> Result<(Now, FullInput), CodecError> {
+pub(super) fn parse(bytes: &Bytes, chunks: &mut Vec<Bytes>) -> Result<(Now, NodeInput), CodecError> {
     let Some(([fixed @ .., tag], _)) = bytes.split_first_chunk::<FIXED_BYTES>() else {
         return Err(CodecError(format!("a step of {} bytes: it is too short", bytes.len())));
     };
@@ -164,15 +164,15 @@ pub(super) fn parse(bytes: &Bytes, chunks: &mut Vec<Bytes>) -> Result<(Now, Full
         | tag::SNAPSHOT_SAVED
         | tag::CHUNK_STORED
         | tag::CHUNK_REFUSED => parse_snapshot(*tag, rest, chunks)?.into(),
-        tag::UNCERTAIN_TAIL => whole(&rest).map(|()| FullInput::UncertainTail)?,
-        tag::ADDED_PEER => FullInput::Peer(message(rest)?),
-        tag::HISTORY => FullInput::History(message(rest)?),
-        tag::PROVENANCE => FullInput::Provenance(message(rest)?),
-        tag::ADDED_REQUEST => {
+        tag::UNCERTAIN_TAIL => whole(&rest).map(|()| NodeInput::UncertainTail)?,
+        tag::PEER_V2 => NodeInput::Peer(message(rest)?),
+        tag::HISTORY => NodeInput::History(message(rest)?),
+        tag::PROVENANCE => NodeInput::Provenance(message(rest)?),
+        tag::REQUEST_V2 => {
             let ((key, caller), tail): ((RequestKey, Option<Vec<u8>>), _) = front(&rest)?;
             let caller =
                 caller.map(|bytes| message::<quorate_proto::v1::Caller>(bytes.into())).transpose()?;
-            FullInput::Request(key, caller.map(Into::into), message(tail)?)
+            NodeInput::Request(key, caller.map(Into::into), message(tail)?)
         }
         tag => parse_other(tag, rest)?.into(),
     };

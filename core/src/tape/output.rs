@@ -2,7 +2,7 @@
 
 use crate::{
     codec::pack,
-    contract::{FullOutput, LogPosition, Output, Write},
+    contract::{LogPosition, NodeOutput, Output, Write},
 };
 use bytes::BufMut;
 use prost::Message;
@@ -22,7 +22,7 @@ mod tag {
     pub(super) const STOP: u8 = 11;
     pub(super) const MEMBERS: u8 = 12;
     pub(super) const DROP_STATE: u8 = 13;
-    pub(super) const ADDED_SEND: u8 = 14;
+    pub(super) const SEND_V2: u8 = 14;
     pub(super) const REPLY_WITH_TAIL: u8 = 15;
     pub(super) const PRE_DISPATCH: u8 = 16;
     pub(super) const EVENT: u8 = 17;
@@ -96,27 +96,27 @@ pub(super) fn push(into: &mut Vec<u8>, output: &Output) {
 }
 
 /// Like [`push`], with any output.
-pub(super) fn push_full(into: &mut Vec<u8>, output: &FullOutput) {
+pub(super) fn push_full(into: &mut Vec<u8>, output: &NodeOutput) {
     match output {
-        FullOutput::Released(output) => push(into, output),
-        FullOutput::Send { to, lane, envelope } => {
-            into.put_u8(tag::ADDED_SEND);
+        NodeOutput::Released(output) => push(into, output),
+        NodeOutput::Send { to, lane, envelope } => {
+            into.put_u8(tag::SEND_V2);
             into.put_u64_le(to.0);
             into.put_u8(*lane as u8);
             push_message(into, &**envelope);
         }
-        FullOutput::Reply { key, reply, tail } => {
+        NodeOutput::Reply { key, reply, tail } => {
             into.put_u8(tag::REPLY_WITH_TAIL);
             into.put_slice(&pack(&(key, reply.encoded_len() as u64)));
             push_message(into, &**reply);
             push_message(into, &**tail);
         }
-        FullOutput::PreDispatch { key, address, request } => {
+        NodeOutput::PreDispatch { key, address, request } => {
             into.put_u8(tag::PRE_DISPATCH);
             into.put_slice(&pack(&(key, address)));
             push_message(into, &**request);
         }
-        FullOutput::Event(event) => {
+        NodeOutput::Event(event) => {
             into.put_u8(tag::EVENT);
             into.put_slice(format!("{event:?}").as_bytes());
         }

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     codec::{CodecError, unpack, unpack_front},
-    contract::{Entry, FullInput, Input, Snapshot},
+    contract::{Entry, Input, NodeInput, Snapshot},
     limits::ENTRY_BYTES,
     state::State,
     types::{Index, Now, Term},
@@ -43,7 +43,7 @@ pub struct FullStep {
     pub number: u64,
     pub offset: u64,
     pub now: Now,
-    pub input: FullInput,
+    pub input: NodeInput,
     pub fed: bool,
     pub chain: Option<u64>,
     pub(super) bytes: Bytes,
@@ -138,7 +138,7 @@ impl Tape {
             return Ok(None);
         };
 
-        let FullInput::Released(input) = input else {
+        let NodeInput::Released(input) = input else {
             let what = "an input of feature level 10 or higher, which `next_full_step` reads".to_owned();
             return Err(TapeError::Damaged { offset, what });
         };

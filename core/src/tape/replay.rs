@@ -3,7 +3,7 @@
 use super::{FullStep, Step, Tape, chain::Chain};
 use crate::{
     Node,
-    contract::{FullInput, FullOutput, Input, Output},
+    contract::{Input, NodeInput, NodeOutput, Output},
     types::Now,
 };
 
@@ -44,7 +44,7 @@ impl Replay {
         let (head, expected) = tape.begun();
         let start = tape.start();
         let now = start.now;
-        let node = Node::full(start.config.clone(), start.recovered.clone(), start.seed, now, None);
+        let node = Node::start(start.config.clone(), start.recovered.clone(), start.seed, now, None);
         let mut replay = Self { node, chain: Chain::new(head), value: 0 };
 
         let outputs = replay.drain();
@@ -70,9 +70,9 @@ impl Replay {
     pub fn take_full(&mut self, step: &FullStep) -> Result<(), Box<Difference>> {
         self.chain.begin(&step.bytes);
         if step.fed {
-            self.node.feed_full(step.now, step.input.clone());
+            self.node.process_batched(step.now, step.input.clone());
         } else {
-            self.node.step_full(step.now, step.input.clone());
+            self.node.process(step.now, step.input.clone());
         }
 
         let outputs = self.drain();
@@ -81,7 +81,7 @@ impl Replay {
                 step: step.number,
                 offset: step.offset,
                 now: step.now,
-                input: if let FullInput::Released(input) = &step.input { Some(input.clone()) } else { None },
+                input: if let NodeInput::Released(input) = &step.input { Some(input.clone()) } else { None },
                 expected,
                 found: self.value,
                 outputs,
@@ -93,9 +93,9 @@ impl Replay {
     /// Takes the node's outputs, and finishes the step in the chain.
     fn drain(&mut self) -> Vec<Output> {
         let mut outputs = Vec::new();
-        while let Some(output) = self.node.poll_full() {
+        while let Some(output) = self.node.next_output() {
             self.chain.full_output(&output);
-            outputs.extend(FullOutput::into_released(output));
+            outputs.extend(NodeOutput::into_released(output));
         }
         self.value = self.chain.end();
         outputs

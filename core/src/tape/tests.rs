@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::{
-    FullInput, FullOutput, Node,
+    Node, NodeInput, NodeOutput,
     contract::{
         Config, Entry, FlowControl, Input, LeaseTimes, LogPosition, MemberAddress, Output, Recovered,
         Snapshot, Timing,
@@ -318,7 +318,7 @@ fn entries_that_do_not_follow_are_refused() {
 }
 
 /// A tape at level 10 with each added input, on which a plan is answered with a tail. `recorded`: what the driver records of an output.
-fn tape_at_level_10(recorded: impl Fn(FullOutput) -> FullOutput) -> Bytes {
+fn tape_at_level_10(recorded: impl Fn(NodeOutput) -> NodeOutput) -> Bytes {
     let mut absent = v2::Selector::default();
     absent.label = "gpu".into();
     absent.set_comparison(v2::Comparison::Absent);
@@ -333,9 +333,9 @@ fn tape_at_level_10(recorded: impl Fn(FullOutput) -> FullOutput) -> Bytes {
     envelope.head = Some(pb::Envelope { from: 2, ..Default::default() });
     let caller = pb::Caller { address: "10.0.0.1".into(), ..Default::default() };
     let mut inputs = vec![
-        FullInput::Request(RequestKey(1), None, Box::new(plan.clone().into())),
-        FullInput::Request(RequestKey(2), Some(caller.into()), Box::new(plan.into())),
-        FullInput::Peer(envelope),
+        NodeInput::Request(RequestKey(1), None, Box::new(plan.clone().into())),
+        NodeInput::Request(RequestKey(2), Some(caller.into()), Box::new(plan.into())),
+        NodeInput::Peer(envelope),
     ];
     inputs.extend(vec![Input::Deadline.into(); 5]);
 
@@ -347,7 +347,7 @@ fn tape_at_level_10(recorded: impl Fn(FullOutput) -> FullOutput) -> Bytes {
     let mut node = Node::full(config.clone(), Recovered::default(), 5, now, None);
     loop {
         while let Some(output) = node.poll_full() {
-            if let FullOutput::Released(Output::Write(write)) = &output {
+            if let NodeOutput::Released(Output::Write(write)) = &output {
                 inputs.push(Input::WriteDone { io: write.io }.into());
             }
             tape.full_output(&recorded(output));
@@ -355,7 +355,7 @@ fn tape_at_level_10(recorded: impl Fn(FullOutput) -> FullOutput) -> Bytes {
         tape.end();
 
         let Some(input) = inputs.pop() else { return bytes(&written) };
-        if matches!(input, FullInput::Released(Input::Deadline)) {
+        if matches!(input, NodeInput::Released(Input::Deadline)) {
             now.time = now.time.max(node.next_deadline().unwrap().0);
         }
         tape.full_input(now, &input, false);
@@ -364,14 +364,14 @@ fn tape_at_level_10(recorded: impl Fn(FullOutput) -> FullOutput) -> Bytes {
 }
 
 /// The added inputs of a tape, or the first input whose outputs differ.
-fn replay_full(bytes: Bytes) -> Result<Vec<FullInput>, FullInput> {
+fn replay_full(bytes: Bytes) -> Result<Vec<NodeInput>, NodeInput> {
     let mut tape = Tape::open(bytes).unwrap();
     let mut replay = Replay::begin(&tape).unwrap();
     let mut added = Vec::new();
 
     while let Some(step) = tape.next_full_step().unwrap() {
         replay.take_full(&step).map_err(|_| step.input.clone())?;
-        if !matches!(step.input, FullInput::Released(_)) {
+        if !matches!(step.input, NodeInput::Released(_)) {
             added.push(step.input);
         }
     }
@@ -383,7 +383,7 @@ fn added_inputs_replay_and_the_older_reader_names_them() {
     let bytes = tape_at_level_10(|output| output);
 
     let added = replay_full(bytes.clone()).unwrap();
-    let [FullInput::Peer(envelope), FullInput::Request(_, Some(caller), _), FullInput::Request(_, None, _)] =
+    let [NodeInput::Peer(envelope), NodeInput::Request(_, Some(caller), _), NodeInput::Request(_, None, _)] =
         &added[..]
     else {
         panic!("{added:?}")
@@ -395,11 +395,11 @@ fn added_inputs_replay_and_the_older_reader_names_them() {
 #[test]
 fn a_replay_notices_another_tail() {
     let bytes = tape_at_level_10(|output| match output {
-        FullOutput::Reply { key, reply, .. } => FullOutput::Reply { key, reply, tail: Box::default() },
+        NodeOutput::Reply { key, reply, .. } => NodeOutput::Reply { key, reply, tail: Box::default() },
         other => other,
     });
 
-    assert!(matches!(replay_full(bytes), Err(FullInput::Request(RequestKey(2), ..))));
+    assert!(matches!(replay_full(bytes), Err(NodeInput::Request(RequestKey(2), ..))));
 }
 
 #[test]

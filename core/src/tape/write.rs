@@ -9,8 +9,7 @@ use super::{
 };
 use crate::{
     codec::pack,
-    contract::{FullInput, FullOutput, Input, Output},
-    node::released_config,
+    contract::{Input, NodeInput, NodeOutput, Output},
     state::State,
     types::Now,
 };
@@ -44,13 +43,7 @@ enum Phase {
 const CHAIN_BYTES: usize = 8;
 
 impl<S: FnMut(&[u8])> TapeWriter<S> {
-    /// Begins a tape: call it just before [`Node::new`](crate::Node::new).
-    pub fn begin(sink: S, start: &StartRef<'_>) -> Self {
-        let config = &released_config(start.config.clone(), start.recovered);
-        Self::begin_full(sink, &StartRef { config, ..*start })
-    }
-
-    /// Like [`begin`](Self::begin), for [`Node::full`](crate::Node::full).
+    /// Begins a tape: call it just before [`Node::start`](crate::Node::start).
     pub fn begin_full(sink: S, start: &StartRef<'_>) -> Self {
         let head = start::encode(start);
         let mut tape = Self {
@@ -88,8 +81,8 @@ impl<S: FnMut(&[u8])> TapeWriter<S> {
     }
 
     /// Like [`input`](Self::input) or, with `fed`, like [`fed`](Self::fed), with any input.
-    pub fn full_input(&mut self, now: Now, input: &FullInput, fed: bool) {
-        let released = if let FullInput::Released(input) = input { Some(input) } else { None };
+    pub fn full_input(&mut self, now: Now, input: &NodeInput, fed: bool) {
+        let released = if let NodeInput::Released(input) = input { Some(input) } else { None };
         self.begin_step(released, fed, |body, chunks| input::push_full(body, now, input, chunks));
     }
 
@@ -120,7 +113,7 @@ impl<S: FnMut(&[u8])> TapeWriter<S> {
     }
 
     /// Like [`output`](Self::output), with any output.
-    pub fn full_output(&mut self, output: &FullOutput) {
+    pub fn full_output(&mut self, output: &NodeOutput) {
         self.chain.full_output(output);
     }
 

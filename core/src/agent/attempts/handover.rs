@@ -2,7 +2,7 @@
 
 use super::{Attempt, AttemptState, Attempts, Launch, Outputs};
 use crate::{
-    agent::{AgentOutput, FullAgentOutput, keys::attempt_id},
+    agent::{AgentOutput, ExecutorOutput, keys::attempt_id},
     types::{AttemptId, Index, Time},
 };
 use prost::{Message, Oneof};
@@ -137,7 +137,7 @@ impl Attempts {
         if attempt.is_live() {
             let deadline = if launch.outlives_lease() { Time::FAR } else { deadline };
             let Launch { specification, tail } = launch;
-            outputs.push_back(FullAgentOutput::Adopt { attempt: id.clone(), specification, tail, deadline });
+            outputs.push_back(ExecutorOutput::Adopt { attempt: id.clone(), specification, tail, deadline });
         }
         // The order may not have reached the guard.
         if matches!(attempt.state, AttemptState::Killed) {

@@ -34,14 +34,14 @@ impl World {
         world
     }
 
-    fn step_full(&mut self, input: FullAgentInput) {
+    fn step_full(&mut self, input: ExecutorInput) {
         self.agent.step_full(Now { time: self.now, wall_ms: 0 }, input);
         self.drain();
     }
 
     /// The last heartbeat of `quorate.v2`.
     fn added_heartbeat(&mut self) -> (RequestKey, v2::HeartbeatRequest) {
-        let Some(FullAgentOutput::Request { key, request, .. }) = self.added.pop() else {
+        let Some(ExecutorOutput::Request { key, request, .. }) = self.added.pop() else {
             panic!("there is no heartbeat");
         };
         let Some(v2::added_request::Body::Heartbeat(heartbeat)) = request.body else { panic!("{request:?}") };
@@ -51,7 +51,7 @@ impl World {
     fn starts_with_tails(&mut self) -> Vec<(AttemptId, v2::JobDefinition)> {
         let mut starts = Vec::new();
         for output in core::mem::take(&mut self.added) {
-            if let FullAgentOutput::Start { attempt, tail, .. } = output {
+            if let ExecutorOutput::Start { attempt, tail, .. } = output {
                 starts.push((attempt, *tail));
             }
         }
@@ -67,7 +67,7 @@ impl World {
             attempt: Some(key_of(id)),
             specification: Some(specification()),
         });
-        self.step_full(FullAgentInput::PreDispatch { key: CallKey(77), request });
+        self.step_full(ExecutorInput::PreDispatch { key: CallKey(77), request });
 
         let Some(AgentOutput::CallReply { key: CallKey(77), reply }) = self.outputs.pop() else {
             panic!("the call is not answered");
@@ -87,7 +87,7 @@ fn an_attempt_from_a_desired_set_starts_with_its_own_tail() {
     assert_eq!(world.requests(), []);
 
     let reply = set_of_two(heartbeat.released.unwrap().sequence);
-    world.step_full(FullAgentInput::Reply { key, reply: Some(Box::new(reply)) });
+    world.step_full(ExecutorInput::Reply { key, reply: Some(Box::new(reply)) });
 
     assert_eq!(world.starts_with_tails(), [(attempt(0, 5), tail(1))]);
     assert_eq!(world.starts(), [attempt(1, 5)]);
@@ -126,7 +126,7 @@ fn an_agent_of_a_released_driver_starts_nothing_that_has_a_tail() {
     let (key, heartbeat) = world.heartbeat();
     assert_eq!(world.pre_dispatch_with_tail(&attempt(2, 4), 4), Some(pb::RefusalCode::Precondition));
 
-    world.step_full(FullAgentInput::Reply { key, reply: Some(Box::new(set_of_two(heartbeat.sequence))) });
+    world.step_full(ExecutorInput::Reply { key, reply: Some(Box::new(set_of_two(heartbeat.sequence))) });
 
     assert_eq!(world.starts(), [attempt(1, 5)]);
     assert!(world.outputs.iter().any(|it| matches!(it, AgentOutput::Trace(AgentTrace::BadSet { .. }))));
@@ -138,7 +138,7 @@ fn a_failure_during_a_cut_is_reported_only_once_the_masters_answer() {
     let (key, heartbeat) = world.added_heartbeat();
     let mut reply = set_of_two(heartbeat.released.unwrap().sequence);
     reply.tail.as_mut().unwrap().attempts[0].tail.as_mut().unwrap().disconnect.get_or_insert_default();
-    world.step_full(FullAgentInput::Reply { key, reply: Some(Box::new(reply)) });
+    world.step_full(ExecutorInput::Reply { key, reply: Some(Box::new(reply)) });
 
     let id = attempt(0, 5);
     world.process(&id, ProcessEvent::Started);

@@ -1,6 +1,6 @@
-//! One form for the released inputs of a worker and the added ones, so that each has one rule.
+//! One form for all inputs of a worker, so that each has one rule.
 
-use super::{FullWorkerInput, UnitEnd, UnitId, WorkerInput, units::Reached};
+use super::{MigrationWorkerInput, UnitEnd, UnitId, WorkerInput, units::Reached};
 use quorate_proto::{v1::client_reply::Body as Reply, v2};
 
 /// What happens to a worker.
@@ -28,19 +28,19 @@ impl From<WorkerInput> for Event {
     }
 }
 
-impl From<FullWorkerInput> for Event {
-    fn from(input: FullWorkerInput) -> Self {
+impl From<MigrationWorkerInput> for Event {
+    fn from(input: MigrationWorkerInput) -> Self {
         match input {
-            FullWorkerInput::Released(input) => input.into(),
-            FullWorkerInput::Answer(number, None) => WorkerInput::Answer(number, None).into(),
-            FullWorkerInput::Answer(number, Some(answer)) => {
+            MigrationWorkerInput::Released(input) => input.into(),
+            MigrationWorkerInput::Answer(number, None) => WorkerInput::Answer(number, None).into(),
+            MigrationWorkerInput::Answer(number, Some(answer)) => {
                 let (reply, tail) = answer.into_parts();
                 Self::Answer { number, reply: reply.body.map(Box::new), orders: tail.orders }
             }
-            FullWorkerInput::Progress { unit, measured, text, loaded } => {
+            MigrationWorkerInput::Progress { unit, measured, text, loaded } => {
                 Self::Progress { unit, reached: Reached { measured, text }, loaded }
             }
-            FullWorkerInput::FailedAtTransaction(unit, error) => {
+            MigrationWorkerInput::FailedAtTransaction(unit, error) => {
                 Self::Ended { unit, end: UnitEnd::Failed(error), can_be_skipped: true }
             }
         }

@@ -5,13 +5,18 @@
 //! after the heartbeat was *sent*. A unit that does not stop soon after that ends with the process: see [`WorkerOutput::Abort`].
 
 mod event;
-mod full;
+mod io;
 #[cfg(test)]
 mod tests;
 mod units;
 mod work;
 
-pub use full::{FullWorkerInput, FullWorkerOutput};
+pub use io::{MigrationWorkerInput, MigrationWorkerOutput};
+
+// Former names.
+#[doc(no_inline)]
+pub use self::{MigrationWorkerInput as FullWorkerInput, MigrationWorkerOutput as FullWorkerOutput};
+
 pub use work::{UnitEnd, UnitId, Work};
 
 use crate::{
@@ -83,7 +88,7 @@ pub struct Worker {
     assignment: pb::WorkerAssignment,
     /// The orders that came with the assignment.
     orders: Vec<v2::Order>,
-    /// The driver's units obey orders. See [`full`](Self::full).
+    /// The driver's units obey orders. See [`start`](Self::start).
     takes_orders: bool,
     /// `None`: the worker has no right to run anything.
     leased_until: Option<LeaseDeadline>,
@@ -91,7 +96,7 @@ pub struct Worker {
     phase: Phase,
     /// A refusal that asking again would not change: the worker ends with it.
     refusal: Option<pb::Refusal>,
-    outputs: VecDeque<FullWorkerOutput>,
+    outputs: VecDeque<MigrationWorkerOutput>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -105,7 +110,8 @@ enum Phase {
 }
 
 impl Worker {
-    /// A worker that is about to register.
+    /// Like [`start`](Self::start), for a driver that knows only [`WorkerOutput`]. Such a worker takes no
+    /// orders, and reports its progress only as text.
     #[must_use]
     pub fn new(registration: pb::RegisterWorkerRequest, now: Time) -> Self {
         Self {
@@ -125,20 +131,14 @@ impl Worker {
         }
     }
 
-    /// Like [`new`](Self::new), for a driver that uses [`step_full`](Self::step_full) and [`poll_full`](Self::poll_full), and
-    /// whose subtasks obey the orders that they are started with. Only such a worker sends its progress in fields.
+    /// A worker that is about to register. Its subtasks must obey the orders that they are started with.
     #[must_use]
-    pub fn full(registration: pb::RegisterWorkerRequest, now: Time) -> Self {
+    pub fn start(registration: pb::RegisterWorkerRequest, now: Time) -> Self {
         Self { takes_orders: true, ..Self::new(registration, now) }
     }
 
-    /// The one mutation. All outputs must be taken before the next.
-    pub fn step(&mut self, now: Time, input: WorkerInput) {
-        self.step_full(now, input.into());
-    }
-
-    /// Like [`step`](Self::step), for any input.
-    pub fn step_full(&mut self, now: Time, input: FullWorkerInput) {
+    /// Handles one input. Drain [`next_output`](Self::next_output) before the next.
+    pub fn process(&mut self, now: Time, input: MigrationWorkerInput) {
         match Event::from(input) {
             _ if self.phase == Phase::Done => return,
             Event::Answer { number, reply, orders } if number == self.asked => {
@@ -172,19 +172,8 @@ impl Worker {
         }
     }
 
-    /// The next thing to do.
-    ///
-    /// # Panics
-    /// The worker is from [`full`](Self::full), and its next output is one that only [`poll_full`](Self::poll_full) can return.
-    pub fn poll_output(&mut self) -> Option<WorkerOutput> {
-        let FullWorkerOutput::Released(output) = self.poll_full()? else {
-            panic!("a worker from `Worker::full` must be polled with `poll_full`");
-        };
-        Some(output)
-    }
-
-    /// Like [`poll_output`](Self::poll_output), for any output.
-    pub fn poll_full(&mut self) -> Option<FullWorkerOutput> {
+    /// The next output, until there is none.
+    pub fn next_output(&mut self) -> Option<MigrationWorkerOutput> {
         self.outputs.pop_front()
     }
 
@@ -262,7 +251,7 @@ impl Worker {
         request.progress = self.units.progress();
 
         let number = self.open_request(now);
-        self.outputs.push_back(FullWorkerOutput::Ask(number, Box::new(request.into())));
+        self.outputs.push_back(MigrationWorkerOutput::Ask(number, Box::new(request.into())));
     }
 
     fn heartbeat(&self) -> pb::WorkerHeartbeatRequest {

@@ -1,6 +1,6 @@
 //! The relay and the subtasks of a worker, its *units*: which of them run, and which have failed and wait.
 
-use super::{FullWorkerOutput, UnitEnd, UnitId, Work, WorkerOutput};
+use super::{MigrationWorkerOutput, UnitEnd, UnitId, Work, WorkerOutput};
 use crate::{
     limits::{SOURCE_TEXT_BYTES, UNIT_BACKOFF_MS},
     types::Time,
@@ -16,7 +16,7 @@ const BACKOFF_MOST: Duration = Duration::from_millis(UNIT_BACKOFF_MS.1);
 /// The names of a source and of a migration task. The relay has an empty task name.
 type Name = (String, String);
 
-type Outputs = VecDeque<FullWorkerOutput>;
+type Outputs = VecDeque<MigrationWorkerOutput>;
 
 /// How far a unit has come.
 #[derive(Clone, Debug)]
@@ -165,7 +165,7 @@ impl Unit {
     }
 
     /// Begins a run. Its work includes the progress of earlier runs, which the cluster may not have heard of yet.
-    fn start(&mut self, mut work: Work, run: Run) -> FullWorkerOutput {
+    fn start(&mut self, mut work: Work, run: Run) -> MigrationWorkerOutput {
         if let Some(subtask) = &mut work.subtask {
             subtask.begun |= self.reached.is_some();
             subtask.loaded |= self.loaded;
@@ -178,7 +178,7 @@ impl Unit {
 
         let work = Box::new(work);
         match self.order.clone() {
-            Some(order) => FullWorkerOutput::Start { unit, work, order: Box::new(order) },
+            Some(order) => MigrationWorkerOutput::Start { unit, work, order: Box::new(order) },
             None => WorkerOutput::Start(unit, work).into(),
         }
     }

@@ -49,7 +49,7 @@ impl Client {
         let cluster = &mut self.cluster;
         cluster.next_key += 1;
         let key = RequestKey(cluster.next_key);
-        let input = FullInput::Request(key, None, Box::new(request.into()));
+        let input = NodeInput::Request(key, None, Box::new(request.into()));
 
         cluster.nodes.get_mut(&node).unwrap().step_full(cluster.now, input);
         cluster.settle();
@@ -247,7 +247,7 @@ fn a_new_leader_does_not_reject_a_request_that_level_9_accepts() {
     request.id = "web".into();
     request.definition = Some(service(1));
     let key = RequestKey(u64::MAX);
-    client.cluster.for_new_leader = Some(FullInput::Request(key, None, Box::new(request.clone().into())));
+    client.cluster.for_new_leader = Some(NodeInput::Request(key, None, Box::new(request.clone().into())));
     client.cluster.lead(NodeId(3));
     client.cluster.run(Duration::from_millis(200));
 
@@ -471,16 +471,16 @@ fn a_forwarded_request_is_checked_like_any_message_and_never_forwarded_again() {
         envelope.body = Some(v2::envelope::Body::Forward(forward));
 
         let mut node = client.cluster.nodes[&follower].clone();
-        node.step_full(client.cluster.now, FullInput::Peer(envelope));
+        node.step_full(client.cluster.now, NodeInput::Peer(envelope));
         if is_answered {
-            let Some(FullOutput::Released(Output::Send { envelope, .. })) = node.poll_full() else {
+            let Some(NodeOutput::Released(Output::Send { envelope, .. })) = node.poll_full() else {
                 panic!("no answer")
             };
             assert!(matches!(envelope.body, Some(pb::envelope::Body::ForwardRefusal(_))), "{envelope:?}");
         }
         if head.as_ref().is_some_and(|head| head.storage == 1) {
             // An unknown directory is only asked for its history.
-            let Some(FullOutput::Send { envelope, .. }) = node.poll_full() else { panic!("no question") };
+            let Some(NodeOutput::Send { envelope, .. }) = node.poll_full() else { panic!("no question") };
             assert!(matches!(envelope.body, Some(v2::envelope::Body::History(_))), "{envelope:?}");
         }
         assert!(node.poll_full().is_none(), "{head:?}");

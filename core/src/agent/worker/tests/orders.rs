@@ -41,25 +41,27 @@ impl Bench {
         bench
     }
 
-    fn step(&mut self, input: impl Into<FullWorkerInput>) -> Vec<Did> {
+    fn step(&mut self, input: impl Into<MigrationWorkerInput>) -> Vec<Did> {
         self.worker.step_full(at(self.ms), input.into());
 
         let mut did = Vec::new();
         while let Some(output) = self.worker.poll_full() {
             match output {
-                FullWorkerOutput::Ask(_, request) => {
+                MigrationWorkerOutput::Ask(_, request) => {
                     let Some(v2::added_request::Body::WorkerHeartbeat(beat)) = request.body else {
                         panic!("{request:?}")
                     };
                     self.beat = beat;
                 }
-                FullWorkerOutput::Start { unit, order, .. } => did.push(Did::Start(unit.0, Some(order.id))),
-                FullWorkerOutput::Released(WorkerOutput::Start(unit, _)) => {
+                MigrationWorkerOutput::Start { unit, order, .. } => {
+                    did.push(Did::Start(unit.0, Some(order.id)))
+                }
+                MigrationWorkerOutput::Released(WorkerOutput::Start(unit, _)) => {
                     did.push(Did::Start(unit.0, None));
                 }
-                FullWorkerOutput::Released(WorkerOutput::Stop(unit)) => did.push(Did::Stop(unit.0)),
-                FullWorkerOutput::Released(WorkerOutput::Ask(..)) => {}
-                FullWorkerOutput::Released(other) => panic!("{other:?}"),
+                MigrationWorkerOutput::Released(WorkerOutput::Stop(unit)) => did.push(Did::Stop(unit.0)),
+                MigrationWorkerOutput::Released(WorkerOutput::Ask(..)) => {}
+                MigrationWorkerOutput::Released(other) => panic!("{other:?}"),
             }
         }
         did
@@ -84,7 +86,10 @@ impl Bench {
 
         let reply = pb::ClientReply { index: 0, body: Some(Reply::WorkerAssignment(assignment)) };
         self.ms += WORKER_HEARTBEAT_MS;
-        self.step(FullWorkerInput::Answer(self.worker.asked, Some(Box::new(v2::FullReply::new(reply, tail)))))
+        self.step(MigrationWorkerInput::Answer(
+            self.worker.asked,
+            Some(Box::new(v2::FullReply::new(reply, tail))),
+        ))
     }
 
     fn reach(&mut self, run: u64, position: &str, gtids: &str) {
@@ -94,11 +99,11 @@ impl Bench {
         measured.lag_seconds = Some(3);
 
         let text = format!("{position}, lag 3 s, gtids {gtids}");
-        self.step(FullWorkerInput::Progress { unit: UnitId(run), measured, text, loaded: true });
+        self.step(MigrationWorkerInput::Progress { unit: UnitId(run), measured, text, loaded: true });
     }
 
     fn fail(&mut self, run: u64) -> Vec<Did> {
-        self.step(FullWorkerInput::FailedAtTransaction(UnitId(run), "it cannot be copied".into()))
+        self.step(MigrationWorkerInput::FailedAtTransaction(UnitId(run), "it cannot be copied".into()))
     }
 
     fn end(&mut self, run: u64, end: UnitEnd) -> Vec<Did> {

@@ -1,15 +1,16 @@
-//! All inputs and outputs of an agent, with those that were added since [`AgentInput`] and [`AgentOutput`] were closed. Only an
-//! agent from [`Agent::full`](super::Agent::full) has the added outputs.
+//! The inputs and outputs of an agent.
+//!
+//! New ones go here, because [`AgentInput`] and [`AgentOutput`] cannot grow.
 
 use super::{AgentInput, AgentOutput};
 use crate::types::{AttemptId, CallKey, RequestKey, Time};
 use core::time::Duration;
 use quorate_proto::{v1 as pb, v2};
 
-/// What a driver hands to [`Agent::step_full`](super::Agent::step_full).
+/// What a driver hands to [`Agent::process`](super::Agent::process).
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub enum FullAgentInput {
+pub enum ExecutorInput {
     /// An input that every driver knows.
     Released(AgentInput),
     /// Like [`AgentInput::Reply`], with the answer's tail. It may answer a request of either package.
@@ -28,7 +29,7 @@ pub enum FullAgentInput {
     },
     /// What the machine and the attempts use. The next heartbeat carries it.
     Measured(Box<v2::Measurement>),
-    /// A [`FullAgentOutput::Fetch`] has ended, or an attempt has got its own image.
+    /// A [`ExecutorOutput::Fetch`] has ended, or an attempt has got its own image.
     Fetched {
         /// The attempt.
         attempt: AttemptId,
@@ -39,19 +40,19 @@ pub enum FullAgentInput {
     },
 }
 
-impl From<AgentInput> for FullAgentInput {
+impl From<AgentInput> for ExecutorInput {
     fn from(input: AgentInput) -> Self {
         Self::Released(input)
     }
 }
 
-/// What a driver takes from [`Agent::poll_full`](super::Agent::poll_full).
+/// What a driver takes from [`Agent::next_output`](super::Agent::next_output).
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub enum FullAgentOutput {
+pub enum ExecutorOutput {
     /// An output that every driver knows. An attempt is started so, unless its job has a tail.
     Released(AgentOutput),
-    /// Like [`AgentOutput::Request`]. An answer that has a tail must come back with it, in [`FullAgentInput::Reply`].
+    /// Like [`AgentOutput::Request`]. An answer that has a tail must come back with it, in [`ExecutorInput::Reply`].
     #[non_exhaustive]
     Request {
         /// Comes back with the reply.
@@ -73,7 +74,7 @@ pub enum FullAgentOutput {
         /// As in [`Start`](Self::Start).
         deadline: Time,
     },
-    /// Fetch the image that is to replace an attempt, and report [`FullAgentInput::Fetched`].
+    /// Fetch the image that is to replace an attempt, and report [`ExecutorInput::Fetched`].
     #[non_exhaustive]
     Fetch {
         /// The attempt.
@@ -98,7 +99,7 @@ pub enum FullAgentOutput {
     },
 }
 
-impl From<AgentOutput> for FullAgentOutput {
+impl From<AgentOutput> for ExecutorOutput {
     fn from(output: AgentOutput) -> Self {
         Self::Released(output)
     }

@@ -1,5 +1,6 @@
-//! All inputs and outputs of a node, with those that were added since [`Input`] and [`Output`] were closed. Only a node from
-//! [`Node::full`](crate::Node::full) has the added ones.
+//! The inputs and outputs of a node.
+//!
+//! New ones go here, because [`Input`] and [`Output`] cannot grow.
 
 use super::{Input, Lane, Output};
 use crate::{
@@ -9,10 +10,10 @@ use crate::{
 use quorate_proto::{v1 as pb, v2};
 use std::sync::Arc;
 
-/// What a driver hands to [`Node::step_full`](crate::Node::step_full).
+/// What a driver hands to [`Node::process`](crate::Node::process).
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub enum FullInput {
+pub enum NodeInput {
     /// An input that every driver knows.
     Released(Input),
     /// Like [`Input::Peer`].
@@ -28,16 +29,16 @@ pub enum FullInput {
     UncertainTail,
 }
 
-impl From<Input> for FullInput {
+impl From<Input> for NodeInput {
     fn from(input: Input) -> Self {
         Self::Released(input)
     }
 }
 
-/// What a driver takes from [`Node::poll_full`](crate::Node::poll_full), in this order.
+/// What a driver takes from [`Node::next_output`](crate::Node::next_output), in this order.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub enum FullOutput {
+pub enum NodeOutput {
     /// An output that every driver knows. A request of either package is answered so, unless its reply has a tail.
     Released(Output),
     /// Like [`Output::Send`].
@@ -74,13 +75,13 @@ pub enum FullOutput {
     Event(AddedEvent),
 }
 
-impl From<Output> for FullOutput {
+impl From<Output> for NodeOutput {
     fn from(output: Output) -> Self {
         Self::Released(output)
     }
 }
 
-impl FullOutput {
+impl NodeOutput {
     /// What a driver that knows only [`Output`] gets of this.
     #[must_use]
     pub fn into_released(self) -> Option<Output> {

@@ -1,13 +1,14 @@
-//! All inputs and outputs of a worker, with those that were added since [`WorkerInput`] and [`WorkerOutput`] were closed. Only a
-//! worker from [`Worker::full`](super::Worker::full) has the added outputs.
+//! The inputs and outputs of a migration worker.
+//!
+//! New ones go here, because [`WorkerInput`] and [`WorkerOutput`] cannot grow.
 
 use super::{UnitId, Work, WorkerInput, WorkerOutput};
 use quorate_proto::v2;
 
-/// What a driver hands to [`Worker::step_full`](super::Worker::step_full).
+/// What a driver hands to [`Worker::process`](super::Worker::process).
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub enum FullWorkerInput {
+pub enum MigrationWorkerInput {
     /// An input that every driver knows.
     Released(WorkerInput),
     /// Like [`WorkerInput::Answer`], with the answer's tail. It may answer a request of either package.
@@ -29,19 +30,19 @@ pub enum FullWorkerInput {
     FailedAtTransaction(UnitId, String),
 }
 
-impl From<WorkerInput> for FullWorkerInput {
+impl From<WorkerInput> for MigrationWorkerInput {
     fn from(input: WorkerInput) -> Self {
         Self::Released(input)
     }
 }
 
-/// What a driver takes from [`Worker::poll_full`](super::Worker::poll_full).
+/// What a driver takes from [`Worker::next_output`](super::Worker::next_output).
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
-pub enum FullWorkerOutput {
+pub enum MigrationWorkerOutput {
     /// An output that every driver knows. A unit is started so, unless it has an order.
     Released(WorkerOutput),
-    /// Like [`WorkerOutput::Ask`]. An answer that has a tail must come back with it, in [`FullWorkerInput::Answer`].
+    /// Like [`WorkerOutput::Ask`]. An answer that has a tail must come back with it, in [`MigrationWorkerInput::Answer`].
     Ask(u64, Box<v2::AddedRequest>),
     /// Like [`WorkerOutput::Start`], for a subtask with an order.
     #[non_exhaustive]
@@ -55,7 +56,7 @@ pub enum FullWorkerOutput {
     },
 }
 
-impl From<WorkerOutput> for FullWorkerOutput {
+impl From<WorkerOutput> for MigrationWorkerOutput {
     fn from(output: WorkerOutput) -> Self {
         Self::Released(output)
     }

@@ -25,6 +25,29 @@ struct Changed {
     feeds: bool,
 }
 
+/// Limits the work of applying entries in one step, so that heartbeats are not delayed.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Turn {
+    /// The effort of the entries that were applied since the last step has ended.
+    effort: usize,
+    /// Committed entries wait for a later turn, because of the effort of those before them.
+    has_backlog: bool,
+}
+
+impl Turn {
+    pub(super) const fn spend(&mut self, effort: usize) {
+        self.effort += effort;
+    }
+
+    pub(super) const fn end(&mut self) {
+        self.effort = 0;
+    }
+
+    pub(super) const fn has_backlog(&self) -> bool {
+        self.has_backlog
+    }
+}
+
 impl Node {
     /// Applies committed entries, up to the limit of one step.
     pub(super) fn apply_committed(&mut self) {
@@ -32,7 +55,7 @@ impl Node {
         let several = self.raft.commit() > self.state.index().next();
         let one = several && self.raft.points.fires(Failpoint::ApplyOne);
 
-        self.has_backlog = false;
+        self.turn.has_backlog = false;
         for _ in 0..if one { 1 } else { limits::APPLY_ENTRIES } {
             let index = self.state.index().next();
             let commit = self.raft.commit();
@@ -40,8 +63,8 @@ impl Node {
                 break;
             }
             // Tapes of lower levels must replay as they were recorded.
-            if self.turn_effort >= limits::TURN_RECORDS && self.config.level >= V2_LEVEL {
-                self.has_backlog = true;
+            if self.turn.effort >= limits::TURN_RECORDS && self.config.level >= V2_LEVEL {
+                self.turn.has_backlog = true;
                 break;
             }
 
@@ -69,7 +92,7 @@ impl Node {
 
         // An empty entry, such as the first one of a leader's term, carries no command.
         if entry.data.is_empty() {
-            self.unsaved_bytes += entry_bytes(entry);
+            self.snapshots.count_applied(entry_bytes(entry));
             self.state.skip(index);
             self.entry_applied(entry, None);
             self.after_entry(index, &[]);
@@ -108,9 +131,10 @@ impl Node {
         }
 
         // A put that keeps the value of its key adds more to memory than to the log.
-        self.unsaved_bytes += entry_bytes(entry).max(self.state.values().added_bytes() - added_before);
+        self.snapshots
+            .count_applied(entry_bytes(entry).max(self.state.values().added_bytes() - added_before));
 
-        self.turn_effort += self.state.effort(&applied.touched) + puts / PUTS_IN_A_RECORD;
+        self.turn.spend(self.state.effort(&applied.touched) + puts / PUTS_IN_A_RECORD);
         self.news.applied(index, applied.trace.iter().filter(|event| event.of_state()).count());
         for event in applied.trace {
             self.trace(event);

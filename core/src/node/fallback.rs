@@ -36,7 +36,7 @@ impl Node {
                 let knows_level = self.lead.as_ref().is_some_and(LeaderState::is_active);
                 Ok(!is_change || !knows_level || self.write_level() >= V2_LEVEL)
             }
-            Some(leader) if self.peer_levels.contains_key(&leader) => Ok(self.shares_v2_with(leader)),
+            Some(leader) if self.peers.level(leader).is_some() => Ok(self.shares_v2_with(leader)),
             // A leader of level 10 would answer the request of `quorate.v1` without a worker's orders, or refuse to drop a tail.
             Some(_) => Err(self.unavailable("this node does not lead, and has not heard from the leader")),
             // Nobody takes the request, in either package.

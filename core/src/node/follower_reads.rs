@@ -29,7 +29,7 @@ impl Node {
     /// The leader, if another node leads and can be asked for an index.
     fn index_source(&self) -> Option<NodeId> {
         let leader = self.raft.leader().filter(|_| self.lead.is_none() && !self.raft.has_lost_leader())?;
-        let level = self.config.level.min(*self.peer_levels.get(&leader)?);
+        let level = self.config.level.min(self.peers.level(leader)?);
         (level >= FOLLOWER_READS_LEVEL).then_some(leader)
     }
 

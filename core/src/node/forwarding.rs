@@ -163,7 +163,7 @@ impl Node {
     /// be retried wait for that.
     pub(super) fn leader_changed(&mut self) {
         let leads = self.raft.leader();
-        let has_handed_over = self.now.time < self.leader_heard_at + self.config.timing.election_min;
+        let has_handed_over = self.now.time < self.peers.leader_heard_at() + self.config.timing.election_min;
         mark::hit_when(
             || self.waiting.forwarded.values().any(|it| Some(it.leader) != leads),
             CoverageMark::ForwardOutlived,

@@ -9,7 +9,6 @@ use crate::{
     limits::REQUEST_BYTES,
     mark::{self, CoverageMark},
     refuse,
-    types::Index,
 };
 use prost::Message as _;
 use quorate_proto::v1 as pb;
@@ -23,9 +22,9 @@ impl Node {
         }
 
         let members = self.state.members()?;
-        let known = |node| match self.peer_levels.get(&node) {
+        let known = |node| match self.peers.level(node) {
             _ if node == self.config.node => Some(self.config.level),
-            known => known.copied(),
+            known => known,
         };
 
         // This node's level counts even while it leads its own removal.
@@ -82,7 +81,7 @@ impl Node {
 
         // A new leader expects the best of the members that have not reported yet, but not for long: they may be down.
         let is_new = lead.tenure(self.now.time) < self.config.timing.request_timeout;
-        let reported = self.peer_levels.values().copied().fold(self.config.level, u32::min);
+        let reported = self.peers.levels().fold(self.config.level, u32::min);
         let Some(supported) = self.level_known_by_all().or(is_new.then_some(reported)) else { return false };
 
         let most = self.state.level_record().most;
@@ -114,21 +113,5 @@ impl Node {
         let record = self.state.level_record();
         let level = self.state.feature_level();
         if self.raft.first_index().0 <= record.lowered_at { level.max(record.lowered_from) } else { level }
-    }
-
-    /// After the level was lowered, entries of the higher level are removed from the log as soon as a snapshot covers them.
-    pub(super) fn leave_higher_level(&mut self) {
-        let lowered_at = Index(self.state.level_record().lowered_at);
-        let cut = self.raft.first_index() > lowered_at || self.compact_through >= lowered_at;
-        if cut || self.stopped {
-            return;
-        }
-
-        if self.saved < lowered_at {
-            self.save();
-        } else {
-            mark::hit(CoverageMark::LevelLogCut);
-            self.compact_through = lowered_at;
-        }
     }
 }

@@ -22,7 +22,7 @@ impl Node {
         if let Some(others) = changed.as_ref().filter(|others| !others.is_empty()) {
             self.raft.forget_peers(others);
             self.raft.keep_voters(self.identity.carried().clone());
-            self.peer_levels.retain(|node, _| !others.contains(node));
+            others.iter().for_each(|node| self.peers.forget_level(*node));
         }
 
         self.raft.follow(index, members.membership().clone(), changed.is_some());

@@ -22,7 +22,7 @@ impl Node {
         }
 
         let membership = self.raft.membership();
-        let there = |node: &NodeId| *node == self.config.node || self.peer_levels.contains_key(node);
+        let there = |node: &NodeId| *node == self.config.node || self.peers.level(*node).is_some();
         let (here, away): (Vec<_>, Vec<_>) = membership.all_voters().partition(there);
         if away.is_empty()
             || membership.decide(&here.iter().map(|node| (*node, true)).collect()) == Decision::Won

@@ -54,7 +54,7 @@ mod wire;
 mod workers;
 
 use crate::{
-    contract::{Config, Input, LogPosition, NodeInput, NodeOutput, Output, Reason, Recovered, StopReason},
+    contract::{Config, Input, NodeInput, NodeOutput, Output, Reason, Recovered, StopReason},
     fingerprint::Fingerprint,
     identity::{DirectoryStatus, Identity, Verdict},
     lead::LeaderState,
@@ -62,16 +62,17 @@ use crate::{
     raft::{Effect, Raft, RaftStart, Role, membership::Membership},
     state::State,
     trace::TraceEvent,
-    types::{CallKey, Index, NodeId, Now, RequestKey, Term, Time},
+    types::{CallKey, Index, Now, Term, Time},
 };
+use apply::Turn;
 use callers::Caller;
 pub use cold::{ColdResult, ColdWork};
 use core::time::Duration;
 pub use news::News;
 use outputs::Outputs;
-use quorate_proto::v1 as pb;
+use peers::Peers;
 pub use refuse::{Refused, was_not_proposed};
-use std::collections::BTreeMap;
+use snapshots::Snapshots;
 use waiting::{Requester, Waiting};
 use wire::Request;
 
@@ -102,39 +103,12 @@ pub struct Node {
     values: values::ValueBooks,
     /// Above every call key used so far.
     calls: CallKey,
-    /// The snapshot that is being saved.
-    saving: Option<LogPosition>,
-    /// Set after damage on the disk: the log is to begin after this entry, as soon as a snapshot covers it.
-    mending: Option<Index>,
-    /// Entries applied after this one count towards the next snapshot.
-    saved: Index,
-    /// The size of the entries that were applied since the last snapshot was begun, in bytes.
-    unsaved_bytes: u64,
-    /// The effort of the entries that were applied since the last step has ended.
-    turn_effort: usize,
-    /// Committed entries wait for a later turn, because of the effort of those before them.
-    has_backlog: bool,
-    /// The approximate size of the last snapshot, in bytes.
-    saved_bytes: u64,
-    /// The log is compacted up to this entry as soon as the entry is durable, even if followers still lack part of the log. A
-    /// snapshot covers the entry.
-    compact_through: Index,
-    /// A snapshot was saved: the entries before it that all followers hold can be removed.
-    trims: bool,
-    /// The log may be compacted up to here; entries that followers lack are kept for a while.
-    compactable_through: Index,
+    snapshots: Snapshots,
+    peers: Peers,
+    turn: Turn,
     /// A fault that an operator has to repair; until then, the node serves nothing.
     alarm: Option<String>,
     divergence: Option<Divergence>,
-    /// Peers that refuse this node's messages, and their reasons.
-    refusals: BTreeMap<NodeId, String>,
-    /// The newest feature level that each peer's program supports, as it said since this node started or last lost the
-    /// connection.
-    peer_levels: BTreeMap<NodeId, u32>,
-    /// When the next round of handshakes is due.
-    hello_at: Time,
-    /// When the last message came from the node that this one followed then.
-    leader_heard_at: Time,
     /// This leader has begun a transfer, and has not given it up.
     hands_over: bool,
     /// The node has not found out yet whether it has started as the sole voter.
@@ -143,8 +117,6 @@ pub struct Node {
     /// Tells new events from those that a restart repeats.
     news: News,
     outputs: Outputs,
-    /// The reasons of the refusals among the outputs of the last step.
-    refusal_reasons: BTreeMap<RequestKey, pb::RefusalReason>,
     stopped: bool,
     now: Now,
 }
@@ -212,35 +184,23 @@ impl Node {
             repeats,
             values: values::ValueBooks::default(),
             calls: CallKey(1),
-            saving: None,
-            mending: None,
-            saved: snapshot.map_or(Index(0), |at| at.index),
-            unsaved_bytes: 0,
-            turn_effort: 0,
-            has_backlog: false,
-            saved_bytes: 0,
-            compact_through: Index(0),
-            trims: false,
-            compactable_through: Index(0),
+            snapshots: Snapshots::default(),
+            peers: Peers::new(now.time),
+            turn: Turn::default(),
             alarm: None,
             divergence: None,
-            refusals: BTreeMap::new(),
-            peer_levels: BTreeMap::new(),
-            hello_at: now.time,
-            leader_heard_at: Time(0),
             hands_over: false,
             // Tapes of lower levels must replay as they were recorded.
             may_be_sole_voter: config.level >= V2_LEVEL,
             commit_news: None,
             news: News::new(held),
             outputs: Outputs::default(),
-            refusal_reasons: BTreeMap::new(),
             stopped: false,
             now,
             config,
         };
         node.values.checkpoint_bytes = checkpoint_bytes.map(|bytes| bytes.max(1));
-        node.saved_bytes = node.snapshot_bytes();
+        node.start_from_snapshot(snapshot.map_or(Index(0), |at| at.index));
         node.plan_collection();
         node.keep_off_disk();
 
@@ -267,7 +227,7 @@ impl Node {
         self.begin(now);
         self.take(input);
         self.finish();
-        self.turn_effort = 0;
+        self.turn.end();
         self.end_step();
     }
 
@@ -292,7 +252,7 @@ impl Node {
 
     /// Advances the clocks. A leader that was stalled extends all leases by the stall, since nobody could renew them.
     fn begin(&mut self, now: Now) {
-        self.refusal_reasons.clear();
+        self.outputs.forget_reasons();
         self.keep_off_disk();
 
         let late = self.stall_before(now.time);
@@ -350,18 +310,17 @@ impl Node {
             }
             Input::Peer(envelope) => self.peer(*envelope),
             Input::PeerConnected(peer) => {
-                self.hello_at = self.now.time;
-                self.refusals.remove(&peer);
+                self.peers.connected(peer, self.now.time);
                 self.share_ancestors(peer);
             }
             Input::PeerRefused { peer, message } => {
                 if self.config.members.contains_key(&peer) {
-                    self.refusals.insert(peer, message);
+                    self.peers.refused(peer, message);
                 }
             }
             Input::PeerLost(peer) => {
                 self.raft.peer_lost(peer);
-                self.peer_levels.remove(&peer);
+                self.peers.forget_level(peer);
                 self.forwarding_lost(peer);
             }
             Input::Request { key, request } => {
@@ -373,7 +332,7 @@ impl Node {
             Input::RequestGone { key } => self.waiting.client_left(key),
             Input::WriteDone { io } => self.raft.write_done(io),
             Input::WriteFailed { message } => self.stop(StopReason::WriteFailed { message }),
-            Input::DiskDamaged => self.mending = Some(self.raft.last_index()),
+            Input::DiskDamaged => self.snapshots.repair_through(self.raft.last_index()),
             Input::SnapshotSaved { at } => self.snapshot_saved(at),
             Input::SnapshotChunkStored { at, number, last } => self.raft.chunk_stored(at, number, last),
             Input::SnapshotChunkRefused { at, number } => self.raft.chunk_refused(at, number),
@@ -459,7 +418,7 @@ impl Node {
                     | TraceEvent::PreVoteStarted { .. } = event
                     {
                         // If there is no leader by then, the node asks its peers whether it was removed.
-                        self.hello_at = self.hello_at.min(self.now.time + self.config.timing.election_max);
+                        self.peers.greet_by(self.now.time + self.config.timing.election_max);
                     }
                     self.trace(event);
                 }
@@ -534,7 +493,7 @@ impl Node {
             (apply, Reason::Apply),
             (self.lead.as_ref().map_or(Time::FAR, |lead| lead.next_deadline(&self.state)), Reason::Lead),
             (self.waiting.next_deadline(), Reason::Request),
-            (self.hello_at, Reason::Hello),
+            (self.peers.hello_at(), Reason::Hello),
             (self.commit_news.map_or(Time::FAR, |news| news.due), Reason::Heartbeat),
         ]
         .into_iter()
@@ -548,11 +507,9 @@ impl Node {
     pub fn fingerprint(&self, now: Now) -> u64 {
         let mut print = Fingerprint::new(now.time);
         self.raft.fingerprint(&mut print);
-        print.add((&self.identity, self.state.hash(), &self.alarm, &self.refusals, &self.peer_levels));
-        print
-            .add((self.saving, self.mending, self.saved, self.stopped, self.divergence))
-            .add_time(self.hello_at);
-        print.add((self.unsaved_bytes, self.saved_bytes, self.compact_through, self.compactable_through));
+        print.add((&self.identity, self.state.hash(), &self.alarm, self.stopped, self.divergence));
+        self.snapshots.fingerprint(&mut print);
+        self.peers.fingerprint(&mut print);
         if let Some(lead) = &self.lead {
             lead.fingerprint(now.time, &mut print);
         }
@@ -570,12 +527,6 @@ impl Node {
     #[must_use]
     pub const fn state(&self) -> &State {
         &self.state
-    }
-
-    /// How many bytes are applied between the newest snapshot and the next, and how large the log may grow for slow followers.
-    #[must_use]
-    pub fn log_bounds(&self) -> (u64, u64) {
-        (self.log_bytes().between(self.saved_bytes), self.held_bound().unwrap_or(0))
     }
 
     /// What the node knows of its own data directory and of those of the others.

@@ -3,6 +3,7 @@
 use super::{Node, compat::Forward, waiting::Requester, wire::Request};
 use crate::{
     contract::{Lane, NodeOutput, Output},
+    fingerprint::Fingerprint,
     identity::DirectoryStatus,
     level::V2_LEVEL,
     mark::{self, CoverageMark},
@@ -14,6 +15,75 @@ use quorate_proto::{
     v1::{self as pb, RefusalReason, envelope::Body},
     v2,
 };
+use std::collections::BTreeMap;
+
+/// What a node has heard from the other masters, apart from Raft's own state.
+#[derive(Clone, Debug)]
+pub(super) struct Peers {
+    /// Peers that refuse this node's messages, and their reasons.
+    refusals: BTreeMap<NodeId, String>,
+    /// The newest feature level that each peer's program supports, as it said since this node started or last lost the
+    /// connection.
+    levels: BTreeMap<NodeId, u32>,
+    /// When the next round of handshakes is due.
+    hello_at: Time,
+    /// When the last message came from the node that this one followed then.
+    leader_heard_at: Time,
+}
+
+impl Peers {
+    pub(super) const fn new(now: Time) -> Self {
+        Self { refusals: BTreeMap::new(), levels: BTreeMap::new(), hello_at: now, leader_heard_at: Time(0) }
+    }
+
+    /// A new connection makes a handshake due, and the peer's earlier refusal obsolete.
+    pub(super) fn connected(&mut self, peer: NodeId, now: Time) {
+        self.hello_at = now;
+        self.refusals.remove(&peer);
+    }
+
+    pub(super) fn refused(&mut self, peer: NodeId, reason: String) {
+        self.refusals.insert(peer, reason);
+    }
+
+    pub(super) const fn refusals(&self) -> &BTreeMap<NodeId, String> {
+        &self.refusals
+    }
+
+    pub(super) fn level(&self, peer: NodeId) -> Option<u32> {
+        self.levels.get(&peer).copied()
+    }
+
+    pub(super) fn levels(&self) -> impl Iterator<Item = u32> {
+        self.levels.values().copied()
+    }
+
+    pub(super) fn set_level(&mut self, peer: NodeId, level: u32) {
+        self.levels.insert(peer, level);
+    }
+
+    /// For a peer that may come back with another binary.
+    pub(super) fn forget_level(&mut self, peer: NodeId) {
+        self.levels.remove(&peer);
+    }
+
+    /// Makes a round of handshakes due by this time at the latest.
+    pub(super) fn greet_by(&mut self, time: Time) {
+        self.hello_at = self.hello_at.min(time);
+    }
+
+    pub(super) const fn hello_at(&self) -> Time {
+        self.hello_at
+    }
+
+    pub(super) const fn leader_heard_at(&self) -> Time {
+        self.leader_heard_at
+    }
+
+    pub(super) fn fingerprint(&self, print: &mut Fingerprint) {
+        print.add((&self.refusals, &self.levels)).add_time(self.hello_at);
+    }
+}
 
 impl Node {
     /// Handles a message from the network. Nothing about it is trusted.
@@ -103,7 +173,7 @@ impl Node {
                         self.news.committed(*commit);
                     }
                     if self.raft.leader() == Some(from) {
-                        self.leader_heard_at = self.now.time;
+                        self.peers.leader_heard_at = self.now.time;
                     }
                     self.raft.receive(from, term, message);
                 }
@@ -144,7 +214,7 @@ impl Node {
 
     /// Whether both this program and a peer's know the messages of `quorate.v2`.
     pub(super) fn shares_v2_with(&self, peer: NodeId) -> bool {
-        self.peer_levels.get(&peer).is_some_and(|level| self.config.level.min(*level) >= V2_LEVEL)
+        self.peers.level(peer).is_some_and(|level| self.config.level.min(level) >= V2_LEVEL)
     }
 
     /// Whether a message is for this node, and from another one of its cluster.
@@ -169,7 +239,7 @@ impl Node {
         self.identity.heard(from);
         // Only a member's current data directory counts: the machine that replaces another one may run another program.
         if self.identity.carried().get(&from) == Some(&storage) {
-            self.peer_levels.insert(from, level);
+            self.peers.set_level(from, level);
         }
         true
     }
@@ -265,7 +335,7 @@ impl Node {
 
     /// Sends the handshakes that are due, to members that may know what this node waits for.
     pub(super) fn hello_due(&mut self) {
-        if self.now.time < self.hello_at {
+        if self.now.time < self.peers.hello_at {
             return;
         }
 
@@ -276,7 +346,7 @@ impl Node {
             questions.retain(|(peer, _)| self.raft.membership().all_voters().all(|voter| voter != *peer));
         }
 
-        self.hello_at =
+        self.peers.hello_at =
             if questions.is_empty() { Time::FAR } else { self.now.time + self.config.timing.heartbeat * 2 };
 
         for (peer, hello) in questions {

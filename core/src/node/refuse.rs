@@ -59,12 +59,12 @@ impl Node {
     /// The reason of the refusal that the last step has answered this request with.
     #[must_use]
     pub fn refusal_reason(&self, key: RequestKey) -> RefusalReason {
-        self.refusal_reasons.get(&key).copied().unwrap_or_default()
+        self.outputs.reason(key)
     }
 
     /// Whether both this program and a peer's know [`pb::ForwardRefusal`].
     pub(super) fn shares_reasons_with(&self, peer: NodeId) -> bool {
-        self.peer_levels.get(&peer).is_some_and(|level| self.config.level.min(*level) >= SAFEGUARDS_LEVEL)
+        self.peers.level(peer).is_some_and(|level| self.config.level.min(level) >= SAFEGUARDS_LEVEL)
     }
 
     /// The reason of a refusal that follows from the state, before or after the entry of its request.

@@ -162,7 +162,7 @@ impl Node {
     /// Refuses further work while entries are committed faster than they are applied.
     fn check_backlog(&self, command: &LogCommand) -> Result<(), Refused> {
         let waiting = self.raft.commit().0.saturating_sub(self.state.index().0);
-        if self.has_backlog && waiting > limits::PENDING_REQUESTS as u64 && command.grows() {
+        if self.turn.has_backlog() && waiting > limits::PENDING_REQUESTS as u64 && command.grows() {
             return Err(Refused::busy(format!("{waiting} entries wait to be applied; try again later")));
         }
         Ok(())
@@ -231,7 +231,7 @@ impl Node {
     pub(super) fn read_confirmed(&mut self, token: u64, index: Index) {
         let Some(read) = self.waiting.reads.remove(&token) else { return };
 
-        let is_held_up = (self.values.fetches.hold_up_log() || self.has_backlog)
+        let is_held_up = (self.values.fetches.hold_up_log() || self.turn.has_backlog())
             && self.lead.as_ref().is_some_and(LeaderState::is_active);
         let index = if is_held_up && read.question.renews_lease() { self.state.index() } else { index };
         self.waiting.confirmed.insert((index, token), read);

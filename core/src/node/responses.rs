@@ -83,7 +83,7 @@ impl Node {
         match requester {
             Requester::Client(key) => {
                 if has_reason {
-                    self.refusal_reasons.insert(key, reason);
+                    self.outputs.note_reason(key, reason);
                 }
                 self.waiting.clients.remove(&key);
                 self.outputs.push_back(Output::Reply { key, reply: Box::new(reply) });

@@ -3,14 +3,72 @@
 use super::{Node, fetch::Fetches, refuse::refusal};
 use crate::{
     contract::{LogPosition, Output, Snapshot},
+    fingerprint::Fingerprint,
     limits,
     mark::{self, CoverageMark},
     point::Failpoint,
     state::{Reach, State},
     trace::TraceEvent,
-    types::Index,
+    types::{Index, Now},
 };
 use quorate_proto::v1 as pb;
+
+/// The snapshots that a node has saved or must save, and how far they allow the log to be compacted.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Snapshots {
+    /// The snapshot that is being saved.
+    saving: Option<LogPosition>,
+    /// Set after damage on the disk: the log is to begin after this entry, as soon as a snapshot covers it.
+    repairing: Option<Index>,
+    /// Entries applied after this one count towards the next snapshot.
+    saved: Index,
+    /// The size of the entries that were applied since the last snapshot was begun, in bytes.
+    unsaved_bytes: u64,
+    /// The approximate size of the last snapshot, in bytes.
+    saved_bytes: u64,
+    /// The log is compacted up to this entry as soon as the entry is durable, even if followers still lack part of the log. A
+    /// snapshot covers the entry.
+    compact_through: Index,
+    /// A snapshot was saved: the entries before it that all followers hold can be removed.
+    trims: bool,
+    /// The log may be compacted up to here; entries that followers lack are kept for a while.
+    compactable_through: Index,
+}
+
+impl Snapshots {
+    pub(super) const fn saving(&self) -> Option<LogPosition> {
+        self.saving
+    }
+
+    pub(super) const fn saved(&self) -> Index {
+        self.saved
+    }
+
+    /// Counts the bytes of an applied entry towards the next snapshot.
+    pub(super) const fn count_applied(&mut self, bytes: u64) {
+        self.unsaved_bytes += bytes;
+    }
+
+    /// Asks for a snapshot that replaces the corrupt log up to this entry.
+    pub(super) const fn repair_through(&mut self, index: Index) {
+        self.repairing = Some(index);
+    }
+
+    pub(super) fn fingerprint(&self, print: &mut Fingerprint) {
+        print.add((self.saving, self.repairing, self.saved));
+        print.add((self.unsaved_bytes, self.saved_bytes, self.compact_through, self.compactable_through));
+    }
+
+    #[cfg(test)]
+    pub(super) const fn repairing(&self) -> Option<Index> {
+        self.repairing
+    }
+
+    #[cfg(test)]
+    pub(super) const fn pretend_saving(&mut self, at: LogPosition) {
+        self.saving = Some(at);
+    }
+}
 
 impl Node {
     /// A snapshot of the state as of the last applied entry. Takes constant time.
@@ -33,20 +91,21 @@ impl Node {
     pub(super) fn save_if_due(&mut self) {
         let index = self.state.index();
         let entries = self.config.snapshot_entries;
-        let many = entries > 0 && index.0.saturating_sub(self.saved.0) >= entries;
-        let large = self.has_much_to_save() && index > self.saved;
+        let many = entries > 0 && index.0.saturating_sub(self.snapshots.saved.0) >= entries;
+        let large = self.has_much_to_save() && index > self.snapshots.saved;
         if many || large {
-            mark::hit_if(self.saving.is_some(), CoverageMark::SaveWaits);
+            mark::hit_if(self.snapshots.saving.is_some(), CoverageMark::SaveWaits);
             mark::hit_if(!many, CoverageMark::SaveForBytes);
             self.save_unless_sending();
             return;
         }
 
         // Entries that were cut from the end of the log need no snapshot.
-        self.mending = self.mending.map(|through| through.min(self.raft.last_index()));
-        if self.mending.is_some_and(|through| index >= through) {
+        self.snapshots.repairing =
+            self.snapshots.repairing.map(|through| through.min(self.raft.last_index()));
+        if self.snapshots.repairing.is_some_and(|through| index >= through) {
             self.save();
-        } else if index > self.saved && self.raft.points.fires(Failpoint::SnapshotAtOnce) {
+        } else if index > self.snapshots.saved && self.raft.points.fires(Failpoint::SnapshotAtOnce) {
             self.save_unless_sending();
         }
     }
@@ -54,20 +113,22 @@ impl Node {
     /// Whether a snapshot would free enough of the log, of memory or of the value files to be worth its cost.
     fn has_much_to_save(&self) -> bool {
         let log = self.log_bytes();
-        if self.saving.is_some() || !self.saves_checkpoints() {
-            return self.unsaved_bytes >= log.between(self.saved_bytes);
+        if self.snapshots.saving.is_some() || !self.saves_checkpoints() {
+            return self.snapshots.unsaved_bytes >= log.between(self.snapshots.saved_bytes);
         }
 
         // After an upgrade, all values wait for the first checkpoint, however little has changed.
         let is_first = self.state.value_files().is_none() && self.state.bytes() >= log.snapshot;
-        is_first || self.unsaved_bytes + self.state.values().freed_bytes() >= log.between(self.saved_bytes)
+        is_first
+            || self.snapshots.unsaved_bytes + self.state.values().freed_bytes()
+                >= log.between(self.snapshots.saved_bytes)
     }
 
     /// Saves a snapshot, unless it would delete one that a follower is being sent: that follower would have to start again,
     /// over and over while clients write. Meanwhile the log grows, up to its bound.
     pub(super) fn save_unless_sending(&mut self) {
         let in_the_way = self.raft.sends_older_snapshot();
-        if in_the_way && self.may_hold() && self.mending.is_none() {
+        if in_the_way && self.may_hold() && self.snapshots.repairing.is_none() {
             mark::hit(CoverageMark::SaveInTheWay);
         } else {
             self.save();
@@ -77,15 +138,15 @@ impl Node {
     /// Saves a snapshot, unless one is being saved already.
     pub(super) fn save(&mut self) {
         let index = self.state.index();
-        if self.saving.is_some() || self.stopped {
+        if self.snapshots.saving.is_some() || self.stopped {
             return;
         }
         let Some(term) = self.raft.term_at(index) else { return };
 
         let at = LogPosition { term, index };
-        self.saving = Some(at);
-        self.unsaved_bytes = 0;
-        self.saved_bytes = self.snapshot_bytes();
+        self.snapshots.saving = Some(at);
+        self.snapshots.unsaved_bytes = 0;
+        self.snapshots.saved_bytes = self.snapshot_bytes();
         self.values.collect_at = None;
         self.values.replay_reads_files = false;
 
@@ -96,24 +157,24 @@ impl Node {
 
     /// A snapshot is on the disk: decides how much of the log before it may go.
     pub(super) fn snapshot_saved(&mut self, at: LogPosition) {
-        if self.saving != Some(at) {
+        if self.snapshots.saving != Some(at) {
             return;
         }
 
-        self.saving = None;
-        self.saved = self.saved.max(at.index);
+        self.snapshots.saving = None;
+        self.snapshots.saved = self.snapshots.saved.max(at.index);
         self.raft.snapshot_saved(at);
 
         // Some entries are kept, so that a follower that is slightly behind needs no snapshot.
         let few = Index(at.index.0.saturating_sub(self.config.trailing_entries));
         let small = self.raft.trailing(at.index, self.log_bytes().trailing);
         let index = few.max(small);
-        let mended = self.mending.take_if(|through| *through <= at.index).is_some();
+        let mended = self.snapshots.repairing.take_if(|through| *through <= at.index).is_some();
         if mended {
-            self.compact_through = self.compact_through.max(at.index);
+            self.snapshots.compact_through = self.snapshots.compact_through.max(at.index);
         } else {
-            self.compactable_through = self.compactable_through.max(index);
-            self.trims = true;
+            self.snapshots.compactable_through = self.snapshots.compactable_through.max(index);
+            self.snapshots.trims = true;
         }
 
         self.leave_higher_level();
@@ -125,21 +186,23 @@ impl Node {
     pub(super) fn compact_log(&mut self) {
         let first = self.raft.first_index();
         // Followers that have answered since the snapshot was saved count as well.
-        if core::mem::take(&mut self.trims)
+        if core::mem::take(&mut self.snapshots.trims)
             && let Some(held) = self.held_by_followers()
         {
-            self.compact_through = self.compact_through.max(held.min(self.compactable_through));
+            self.snapshots.compact_through =
+                self.snapshots.compact_through.max(held.min(self.snapshots.compactable_through));
         }
 
-        let mut through = self.compact_through;
-        if first <= self.compactable_through {
-            let lacked = self.held_by_followers().is_some_and(|held| held < self.compactable_through);
+        let mut through = self.snapshots.compact_through;
+        if first <= self.snapshots.compactable_through {
+            let lacked =
+                self.held_by_followers().is_some_and(|held| held < self.snapshots.compactable_through);
             let held = self.may_hold();
             mark::hit_if(lacked && !held, CoverageMark::LogOverBound);
             if lacked && held {
                 mark::hit(CoverageMark::LogHeld);
             } else {
-                through = through.max(self.compactable_through);
+                through = through.max(self.snapshots.compactable_through);
             }
         }
 
@@ -177,8 +240,57 @@ impl Node {
     /// outrun a follower for ever, however little is written. It then gets the log that snapshots by size would have left it.
     pub(super) fn held_bound(&self) -> Option<u64> {
         let log = self.log_bytes();
-        let by_size = self.raft.outruns_follower().then(|| log.between(self.saved_bytes));
-        log.held_behind(self.saved_bytes).max(by_size)
+        let by_size = self.raft.outruns_follower().then(|| log.between(self.snapshots.saved_bytes));
+        log.held_behind(self.snapshots.saved_bytes).max(by_size)
+    }
+
+    /// After the level was lowered, entries of the higher level are removed from the log as soon as a snapshot covers them.
+    pub(super) fn leave_higher_level(&mut self) {
+        let lowered_at = Index(self.state.level_record().lowered_at);
+        let cut = self.raft.first_index() > lowered_at || self.snapshots.compact_through >= lowered_at;
+        if cut || self.stopped {
+            return;
+        }
+
+        if self.snapshots.saved < lowered_at {
+            self.save();
+        } else {
+            mark::hit(CoverageMark::LevelLogCut);
+            self.snapshots.compact_through = lowered_at;
+        }
+    }
+
+    /// Like [`process_batched`](Self::process_batched): the disk had no room for the checkpoint at this position. The node asks for one of its present
+    /// state instead, of which more may be deleted.
+    pub fn feed_unsaved(&mut self, now: Now, at: LogPosition) {
+        self.feed_with(now, |node| {
+            if node.snapshots.saving.take_if(|saving| *saving == at).is_some() {
+                // These bytes still wait in memory.
+                let unsaved_bytes = node.snapshots.unsaved_bytes;
+                node.save();
+                node.snapshots.unsaved_bytes = unsaved_bytes;
+            }
+        });
+    }
+
+    /// The first checkpoint is never behind: it writes all values.
+    pub(super) const fn is_checkpoint_behind(&self) -> bool {
+        let is_behind =
+            self.snapshots.unsaved_bytes > limits::UNSTORED_BYTES && self.snapshots.saving.is_some();
+        is_behind && self.saves_checkpoints() && self.state.value_files().is_some()
+    }
+
+    /// How many bytes are applied between the newest snapshot and the next, and how large the log may grow for slow followers.
+    #[must_use]
+    pub fn log_bounds(&self) -> (u64, u64) {
+        (self.log_bytes().between(self.snapshots.saved_bytes), self.held_bound().unwrap_or(0))
+    }
+
+    /// Notes that the state is exactly that of the snapshot at this index.
+    pub(super) fn start_from_snapshot(&mut self, index: Index) {
+        self.snapshots.saved = index;
+        self.snapshots.unsaved_bytes = 0;
+        self.snapshots.saved_bytes = self.snapshot_bytes();
     }
 
     /// Installs a leader's snapshot that was decoded; `None`: it is damaged.
@@ -198,10 +310,8 @@ impl Node {
         self.outputs.push_back(Output::DropState(state));
 
         if installed {
-            mark::hit_if(self.saving.is_some(), CoverageMark::InstalledWhileSaving);
-            self.saved = at.index;
-            self.unsaved_bytes = 0;
-            self.saved_bytes = self.snapshot_bytes();
+            mark::hit_if(self.snapshots.saving.is_some(), CoverageMark::InstalledWhileSaving);
+            self.start_from_snapshot(at.index);
             self.values.fetches = Fetches::default();
             self.keep_off_disk();
             self.plan_collection();

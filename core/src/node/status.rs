@@ -8,7 +8,7 @@ impl Node {
     /// The faults that an operator should know of; empty if the node is healthy.
     #[must_use]
     pub fn alarms(&self) -> Vec<String> {
-        let refusals = self.refusals.iter().filter(|(peer, _)| !self.history_explains(**peer));
+        let refusals = self.peers.refusals().iter().filter(|(peer, _)| !self.history_explains(**peer));
         let refusals = refusals.map(|(peer, said)| format!("node {peer} refuses this node: {said}"));
         let denials = self
             .identity

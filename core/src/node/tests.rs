@@ -22,7 +22,7 @@ mod values;
 use super::*;
 use crate::{
     command::{Command, Proposal},
-    contract::{FlowControl, LeaseTimes, MemberAddress, Timing, Write},
+    contract::{FlowControl, LeaseTimes, LogPosition, MemberAddress, Timing, Write},
     state::ApplyContext,
     trace::AddedEvent,
     types::{ClusterId, ClusterTime, NodeId, RequestKey, StorageId, Term},
@@ -30,7 +30,7 @@ use crate::{
 use core::time::Duration;
 use pb::{client_reply::Body as Reply, client_request::Body as Request};
 use prost::Message as _;
-use quorate_proto::v2;
+use quorate_proto::{v1 as pb, v2};
 use std::collections::{BTreeMap, VecDeque};
 
 /// Nodes that hear each other at once, and whose writes are done at once.
@@ -493,10 +493,10 @@ fn a_damaged_disk_is_mended_by_a_new_snapshot_that_covers_the_whole_log() {
     cluster.nodes.get_mut(&leader).unwrap().step(now, Input::DiskDamaged);
     cluster.settle();
     let node = &cluster.nodes[&leader];
-    assert_eq!((node.raft().first_index(), node.saved), (last.next(), last));
+    assert_eq!((node.raft().first_index(), node.snapshots.saved()), (last.next(), last));
     let start = cluster.writes[&leader].iter().filter_map(|write| write.start).next_back();
     assert_eq!(start.map(|at| at.index), Some(last));
-    assert_eq!(node.mending, None);
+    assert_eq!(node.snapshots.repairing(), None);
     // And only once.
     let count = cluster.writes[&leader].len();
     cluster.run(Duration::from_secs(1));
@@ -516,11 +516,11 @@ fn a_damaged_disk_is_mended_though_the_end_of_its_log_is_cut_off() {
     let now = cluster.now;
     cluster.nodes.get_mut(&alone).unwrap().step(now, Input::DiskDamaged);
     cluster.run(Duration::from_secs(1));
-    assert!(cluster.nodes[&alone].mending.is_some(), "what it holds may be committed");
+    assert!(cluster.nodes[&alone].snapshots.repairing().is_some(), "what it holds may be committed");
     cluster.cut.clear();
     cluster.run(Duration::from_secs(1));
     let node = &cluster.nodes[&alone];
-    assert_eq!((node.mending, node.saved), (None, node.raft.last_index()));
+    assert_eq!((node.snapshots.repairing(), node.snapshots.saved()), (None, node.raft.last_index()));
 }
 
 #[test]

@@ -64,23 +64,10 @@ impl Node {
     pub fn feed_stored(&mut self, now: Now, at: LogPosition, stored: StoredValues) {
         self.feed_with(now, |node| {
             // Otherwise a leader's snapshot has replaced the state since.
-            if node.saving == Some(at) && at.index >= node.saved {
+            if node.snapshots.saving() == Some(at) && at.index >= node.snapshots.saved() {
                 node.outputs.push_back(Output::DropState(Box::new(node.state.clone())));
                 node.state.values_mut().adopt(stored);
                 node.plan_collection();
-            }
-        });
-    }
-
-    /// Like [`process_batched`](Self::process_batched): the disk had no room for the checkpoint at this position. The node asks for one of its present
-    /// state instead, of which more may be deleted.
-    pub fn feed_unsaved(&mut self, now: Now, at: LogPosition) {
-        self.feed_with(now, |node| {
-            if node.saving.take_if(|saving| *saving == at).is_some() {
-                // These bytes still wait in memory.
-                let unsaved_bytes = node.unsaved_bytes;
-                node.save();
-                node.unsaved_bytes = unsaved_bytes;
             }
         });
     }
@@ -129,12 +116,6 @@ impl Node {
         if self.saves_checkpoints() { self.state.checkpoint_bytes() } else { self.state.bytes() }
     }
 
-    /// The first checkpoint is never behind: it writes all values.
-    pub(super) const fn is_checkpoint_behind(&self) -> bool {
-        let is_behind = self.unsaved_bytes > UNSTORED_BYTES && self.saving.is_some();
-        is_behind && self.saves_checkpoints() && self.state.value_files().is_some()
-    }
-
     /// Refuses a change that takes room while the disk is far behind with a checkpoint, because its values would stay in memory.
     pub(super) fn check_unstored(&self, command: &LogCommand) -> Result<(), Refused> {
         if self.is_checkpoint_behind() && command.grows() {
@@ -170,7 +151,7 @@ impl Node {
     pub(super) fn collection_due(&mut self) {
         if self.values.collect_at.take_if(|at| *at <= self.now.time).is_some() && self.saves_checkpoints() {
             self.save_unless_sending();
-            if self.saving.is_none() {
+            if self.snapshots.saving().is_none() {
                 self.plan_collection();
             }
         }

@@ -205,7 +205,7 @@ fn a_long_backlog_refuses_puts_until_it_is_applied() {
     while let Some(write) = node.raft.take_write() {
         node.raft.write_done(write.io);
     }
-    node.turn_effort = crate::limits::TURN_RECORDS;
+    node.turn.spend(crate::limits::TURN_RECORDS);
     node.feed(now, Input::Deadline);
 
     node.feed(now, put(session, 1));

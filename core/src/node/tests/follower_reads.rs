@@ -85,7 +85,7 @@ fn a_read_that_is_left_to_the_leader_keeps_its_deadline() {
 fn an_older_leader_is_forwarded_each_read() {
     let (mut cluster, follower) = after_a_put(false);
     let leader = cluster.leader();
-    cluster.nodes.get_mut(&follower).unwrap().peer_levels.insert(leader, FOLLOWER_READS_LEVEL - 1);
+    cluster.nodes.get_mut(&follower).unwrap().peers.set_level(leader, FOLLOWER_READS_LEVEL - 1);
 
     assert!(read_together(&mut cluster, follower, 10).into_iter().all(|reply| found(reply) == 1));
     assert_eq!(cluster.forwards, 10);

@@ -21,7 +21,7 @@ impl Cluster {
     /// As after a restart with another program: the peers learn its level with the next message.
     fn program(&mut self, id: NodeId, level: u32) {
         self.nodes.get_mut(&id).unwrap().config.level = level;
-        self.nodes.values_mut().for_each(|node| _ = node.peer_levels.remove(&id));
+        self.nodes.values_mut().for_each(|node| node.peers.forget_level(id));
     }
 
     fn levels(&self) -> Vec<u32> {

@@ -187,7 +187,7 @@ fn a_snapshot_that_is_installed_while_the_own_state_is_saved_stays() {
     let mut node = cluster.nodes.remove(&follower).unwrap();
     // Its own snapshot is being saved, which takes long.
     node.save();
-    let saving = node.saving.unwrap();
+    let saving = node.snapshots.saving().unwrap();
     for sequence in 1..=200 {
         cluster.put(leader, session, sequence, "a");
     }

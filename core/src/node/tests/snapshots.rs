@@ -36,7 +36,7 @@ fn snapshots_and_compaction_depend_on_the_bytes_of_the_log() {
         cluster.run(Duration::from_secs(2));
     }
     for node in cluster.nodes.values() {
-        assert!(node.saved > Index(150), "{}", node.saved);
+        assert!(node.snapshots.saved() > Index(150), "{}", node.snapshots.saved());
         assert!(node.raft.log_bytes() <= 4_000 + 1_000 + 200, "{}", node.raft.log_bytes());
     }
 }
@@ -50,7 +50,7 @@ fn a_leader_keeps_the_entries_that_a_responsive_follower_lacks() {
     let before = cluster.nodes[&leader].raft.matched(slow).unwrap();
     cluster.hung.insert(slow, Vec::new());
     fill(&mut cluster, leader, session, 21..=200);
-    assert!(cluster.nodes[&leader].saved > Index(150));
+    assert!(cluster.nodes[&leader].snapshots.saved() > Index(150));
     assert!(released(&cluster, leader) <= before, "{} is lacked", before.next());
     for write in cluster.hung.remove(&slow).unwrap() {
         let now = cluster.now;
@@ -67,12 +67,12 @@ fn a_log_is_compacted_only_as_far_as_it_is_durable() {
     let durable = cluster.nodes[&slow].raft.durable_index();
     cluster.hung.insert(slow, Vec::new());
     fill(&mut cluster, leader, session, 1..=200);
-    assert!(cluster.nodes[&slow].saved > Index(150));
+    assert!(cluster.nodes[&slow].snapshots.saved() > Index(150));
     assert!(released(&cluster, slow) <= durable, "a crash could lose the rest");
     let last = cluster.hung.remove(&slow).unwrap().into_iter().next_back().unwrap();
     let now = cluster.now;
     cluster.nodes.get_mut(&slow).unwrap().step(now, Input::WriteDone { io: last.io });
-    assert_eq!(released(&cluster, slow), cluster.nodes[&slow].saved);
+    assert_eq!(released(&cluster, slow), cluster.nodes[&slow].snapshots.saved());
 }
 
 #[test]
@@ -117,16 +117,16 @@ fn a_snapshot_that_is_being_sent_is_not_overtaken_by_a_second_one() {
     }
     let node = &cluster.nodes[&leader];
     assert!(
-        node.saved.0 > sent.index.0 && node.saved.0 < sent.index.0 + 120,
+        node.snapshots.saved().0 > sent.index.0 && node.snapshots.saved().0 < sent.index.0 + 120,
         "one more, and no other: {}",
-        node.saved
+        node.snapshots.saved()
     );
     assert!(released(&cluster, leader) <= sent.index, "it needs what comes behind its snapshot");
     // When it is silent again, the leader does not wait for it.
     cluster.cut.push(gone);
     cluster.run(Timing::default().election_max * 2);
     fill(&mut cluster, leader, session, 401..=402);
-    assert!(cluster.nodes[&leader].saved > Index(400));
+    assert!(cluster.nodes[&leader].snapshots.saved() > Index(400));
     assert!(released(&cluster, leader) > Index(350));
 }
 

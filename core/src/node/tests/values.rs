@@ -85,7 +85,7 @@ fn a_read_that_returns_after_the_state_has_come_into_doubt_is_refused() {
 #[test]
 fn puts_are_refused_while_a_checkpoint_is_far_behind_but_deletes_are_not() {
     let mut cluster = with_a_cold_key();
-    cluster.nodes.get_mut(&ALONE).unwrap().unsaved_bytes = UNSTORED_BYTES + 1;
+    cluster.nodes.get_mut(&ALONE).unwrap().snapshots.count_applied(UNSTORED_BYTES + 1);
 
     assert_eq!(cluster.reason(ALONE, put("other")), pb::RefusalReason::Busy);
     let delete = Request::Keys(TxnRequest::of(DeleteRangeRequest::of("k")).into());
@@ -197,8 +197,8 @@ fn the_log_is_kept_for_an_absent_follower_while_it_is_smaller_than_the_state() {
 fn a_leader_whose_checkpoint_is_far_behind_hands_over() {
     let (mut cluster, leader) = with_a_hanging_leader(&["k"]);
     let node = cluster.nodes.get_mut(&leader).unwrap();
-    node.saving = Some(LogPosition::default());
-    node.unsaved_bytes = UNSTORED_BYTES + 1;
+    node.snapshots.pretend_saving(LogPosition::default());
+    node.snapshots.count_applied(UNSTORED_BYTES + 1);
 
     cluster.run(Timing::default().election_max);
     assert!(matches!(cluster.ask(leader, put("other")), Some(Reply::Keys(_))));

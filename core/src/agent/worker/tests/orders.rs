@@ -54,7 +54,7 @@ impl Bench {
                     self.beat = beat;
                 }
                 MigrationWorkerOutput::Start { unit, order, .. } => {
-                    did.push(Did::Start(unit.0, Some(order.id)))
+                    did.push(Did::Start(unit.0, Some(order.id)));
                 }
                 MigrationWorkerOutput::Released(WorkerOutput::Start(unit, _)) => {
                     did.push(Did::Start(unit.0, None));

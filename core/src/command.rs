@@ -13,7 +13,7 @@ use std::sync::Arc;
 use table::Sender;
 
 mod alarms;
-pub(crate) mod catalog;
+mod catalog;
 pub mod configuration;
 mod container;
 mod definition;
@@ -26,6 +26,7 @@ mod members;
 mod options;
 mod participants;
 mod places;
+pub(crate) mod properties;
 mod purpose;
 mod requests;
 pub(crate) mod sources;
@@ -146,7 +147,9 @@ impl LogCommand {
             Self::ApplyJob { request, tail: None }
                 if request.specification.as_ref().is_some_and(|job| job.tasks > 0) =>
             {
-                Some(jobs::level(&pb::ClientRequest { body: Some(request.as_ref().clone().into()) }))
+                Some(properties::jobs_level(&pb::ClientRequest {
+                    body: Some(request.as_ref().clone().into()),
+                }))
             }
             // Clients rely on these renewals, so a pending downgrade must not refuse them.
             Self::RenewKeyLeases { .. } => Some(FIRST_LEVEL),

@@ -5,7 +5,6 @@ use super::{
     field::{Checked, above_zero, at_most, number},
 };
 use crate::{
-    level::{TICKS_LEVEL, TIMESTAMPS_LEVEL},
     limits::{
         CATALOG_NAME_CHARACTERS, CHANNELS, DEMANDS, DESCRIPTION_BYTES, DIMENSION, FIELDS, IDS,
         REPORTED_SEGMENTS, SEGMENT_BYTES, STRING_BYTES,
@@ -224,35 +223,4 @@ fn typed(field: &pb::Field) -> Checked<()> {
         )));
     }
     Ok(())
-}
-
-/// The feature level that the request of a [`LogCommand::Catalog`] came with.
-pub(crate) const fn level(request: &pb::ClientRequest) -> u32 {
-    match request.body {
-        Some(
-            Body::Define(_)
-            | Body::RegisterParticipant(_)
-            | Body::RemoveParticipant(_)
-            | Body::Tick(_)
-            | Body::ReportStatistics(_)
-            | Body::CreateTenant(_)
-            | Body::DropTenant(_)
-            | Body::Configure(_),
-        ) => TICKS_LEVEL,
-        _ => TIMESTAMPS_LEVEL,
-    }
-}
-
-/// Whether a request may make the state larger; see [`LogCommand::grows`].
-pub(super) fn grows(request: &pb::ClientRequest) -> bool {
-    match &request.body {
-        Some(Body::CreateCollection(_) | Body::CreatePartition(_) | Body::CreateTenant(_)) => true,
-        Some(Body::Configure(request)) => !request.set.is_empty(),
-        Some(Body::ReportStatistics(request)) => !request.indexes.is_empty(),
-        Some(Body::Define(request)) => matches!(
-            request.definition,
-            Some(Definition::CreateCollection(_) | Definition::CreatePartition(_))
-        ),
-        _ => false,
-    }
 }

@@ -6,51 +6,13 @@ use super::{
     options::{amounts, name, priority},
     specification::check_argv,
 };
-use crate::{
-    level::{DEDICATED_LEVEL, EXTENDED_LEVEL, FIRST_LEVEL, JOBS_LEVEL, PREEMPTION_LEVEL},
-    limits::{ARGUMENT_BYTES, PATH_BYTES},
-    offer,
-};
-use pb::{
-    change_registry_request::Change, client_request::Body, engine_change::Change as Engine,
-    engine_request::Call,
-};
+use crate::limits::{ARGUMENT_BYTES, PATH_BYTES};
+use pb::{change_registry_request::Change, client_request::Body};
 use prost::Message;
 use quorate_proto::v1 as pb;
 
 pub(crate) fn command(request: impl Into<Body>) -> LogCommand {
     LogCommand::Jobs { request: Box::new(pb::ClientRequest { body: Some(request.into()) }) }
-}
-
-/// The feature level that a request needs.
-pub(crate) const fn level(request: &pb::ClientRequest) -> u32 {
-    match &request.body {
-        Some(Body::ApplyJob(pb::ApplyJobRequest {
-            specification: Some(pb::JobSpecification { options: Some(options), .. }),
-            ..
-        })) if options.extension_file().is_some() => EXTENDED_LEVEL,
-        Some(Body::ControlJob(it)) if it.action == pb::JobAction::Restart as i32 => EXTENDED_LEVEL,
-        Some(Body::RunJob(_)) => EXTENDED_LEVEL,
-        Some(Body::ChangeRegistry(it)) if matches!(it.change, Some(Change::SetPolicy(_))) => PREEMPTION_LEVEL,
-        _ => JOBS_LEVEL,
-    }
-}
-
-/// The feature level that the registration of an executor needs.
-pub(crate) const fn registration_level(request: &pb::RegisterExecutorRequest) -> u32 {
-    if offer::is_dedicated(request.labels.as_slice()) { DEDICATED_LEVEL } else { FIRST_LEVEL }
-}
-
-/// Whether a request may make the state larger; see [`LogCommand::grows`].
-pub(super) fn grows(request: &pb::ClientRequest) -> bool {
-    match &request.body {
-        Some(Body::ApplyJob(_) | Body::RunJob(_)) => true,
-        Some(Body::ControlJob(it)) => it.action() == pb::JobAction::Run,
-        Some(Body::Engine(pb::EngineRequest { call: Some(Call::Change(it)), .. })) => {
-            matches!(it.change, Some(Engine::StartWorker(_) | Engine::Put(_)))
-        }
-        _ => false,
-    }
 }
 
 pub(super) fn apply(request: &pb::ApplyJobRequest) -> Checked<LogCommand> {

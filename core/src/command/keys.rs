@@ -6,7 +6,6 @@ use super::{
 };
 use crate::{
     key_error::KeyError,
-    level::{KEYS_LEVEL, SHARED_RENEWALS_LEVEL},
     limits::{
         BATCHED_PUTS, FRAME_PREFIX, KEY_LEASE_TTL, MEMBER_NAME_BYTES, RENEWED_LEASES, TXN_DEPTH,
         TXN_OPERATIONS,
@@ -38,19 +37,6 @@ pub(super) fn once(request: &pb::ChangeKeysRequest) -> Checked<LogCommand> {
     let request = request.change.clone().unwrap_or_default();
     check(&request, true)?;
     Ok(LogCommand::Keys { request: Box::new(request), once: true })
-}
-
-/// The feature level that a call came with.
-pub(crate) const fn level(request: &pb::KeysRequest) -> u32 {
-    if matches!(request.call, Some(Call::Renew(_))) { SHARED_RENEWALS_LEVEL } else { KEYS_LEVEL }
-}
-
-/// Whether a call may make the state larger.
-pub(super) fn grows(request: &pb::KeysRequest) -> bool {
-    match &request.call {
-        Some(Call::Txn(txn)) => txn.has(&|it| matches!(it, Request::RequestPut(_))),
-        call => matches!(call, Some(Call::Grant(_) | Call::Imported(_))),
-    }
 }
 
 /// Checks a call. `writes`: the call goes through the log.

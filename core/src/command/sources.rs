@@ -7,7 +7,6 @@ use super::{
     is_relative_path,
 };
 use crate::{
-    level::{SOURCE_TLS_LEVEL, SOURCES_LEVEL},
     limits::{
         NAMED_SOURCES, ORDER_STATEMENTS, REBALANCED, SOURCE_AUTHORITY_BYTES, SOURCE_NAME_BYTES,
         SOURCE_RELAYS, SOURCE_SUBTASKS, SOURCE_TEXT_BYTES, TASK_BYTES, WORKER_TTL_MS,
@@ -23,30 +22,6 @@ const MYSQL_PORT: u32 = 3306;
 
 pub(crate) fn command(request: impl Into<Body>) -> LogCommand {
     LogCommand::Sources { request: Box::new(pb::ClientRequest { body: Some(request.into()) }) }
-}
-
-/// Whether a request may make the state larger; see [`LogCommand::grows`].
-pub(super) const fn grows(request: &pb::ClientRequest) -> bool {
-    let Some(Body::ChangeSources(request)) = &request.body else { return false };
-    matches!(request.change, Some(Change::Create(_) | Change::StartTask(_) | Change::UpdateTask(_)))
-}
-
-/// The feature level that a request needs.
-pub(crate) const fn level(request: &pb::ClientRequest) -> u32 {
-    let Some(Body::ChangeSources(request)) = &request.body else { return SOURCES_LEVEL };
-    let mut sources = match &request.change {
-        Some(Change::Create(it)) => it.sources.as_slice(),
-        Some(Change::Update(it)) => core::slice::from_ref(it),
-        _ => &[],
-    };
-
-    while let [source, rest @ ..] = sources {
-        if let Some(pb::SourceConfig { upstream: Some(Upstream::MysqlTls(_)), .. }) = source.config {
-            return SOURCE_TLS_LEVEL;
-        }
-        sources = rest;
-    }
-    SOURCES_LEVEL
 }
 
 pub(super) fn change(request: &pb::ChangeSourcesRequest) -> Checked<LogCommand> {

@@ -15,7 +15,13 @@
 //! The last four columns are expressions that can use the fields. Add new rows at the end, and never change
 //! the tag or the fields of a row.
 
-use super::{Expected, catalog, jobs, keys, sources};
+use super::{
+    Expected,
+    properties::{
+        catalog_grows, catalog_level, jobs_grow, jobs_level, keys_grow, keys_level, registration_level,
+        sources_grow, sources_level,
+    },
+};
 use crate::{
     level::{
         EARLY_RENEWALS_LEVEL, FIRST_LEVEL, JOBS_LEVEL, KEYS_LEVEL, OPERATED_LEVEL, TIMESTAMPS_LEVEL,
@@ -114,8 +120,8 @@ macro_rules! with_commands {
 
             /// A call of the etcd API. `once` is set if the call has a request id.
             Keys { request: Box<pb::KeysRequest> as keys_request, once: bool as plain }
-                => 112, (Keys, keys::level(request), Sender::client(*once),
-                    grows: keys::grows(request), reads_values: true);
+                => 112, (Keys, keys_level(request), Sender::client(*once),
+                    grows: keys_grow(request), reads_values: true);
 
             /// Ends the key leases that have expired by the time of this entry.
             ExpireKeyLeases
@@ -146,7 +152,7 @@ macro_rules! with_commands {
                 ttl_ms: u64 as plain,
                 grace_ms: u64 as plain,
             }
-                => 32, (Jobs, jobs::registration_level(request), Session, grows: false, reads_values: false);
+                => 32, (Jobs, registration_level(request), Session, grows: false, reads_values: false);
 
             /// Removes an executor that has stopped.
             DeregisterExecutor { executor: ExecutorId as plain, incarnation: Incarnation as plain }
@@ -216,8 +222,8 @@ macro_rules! with_commands {
 
             /// A `quorate.v1` request about applied jobs, projects or job types.
             Jobs { request: Box<pb::ClientRequest> as v1_request }
-                => 144, (Jobs, jobs::level(request), Sender::of(request),
-                    grows: jobs::grows(request), reads_values: false);
+                => 144, (Jobs, jobs_level(request), Sender::of(request),
+                    grows: jobs_grow(request), reads_values: false);
 
             /// Starts the scheduled runs that are due by the leader's wall clock.
             StartRuns { runs: Vec<pb::DueRun> as messages }
@@ -239,8 +245,8 @@ macro_rules! with_commands {
 
             /// A `quorate.v1` request that changes the catalog, with the leader's timestamp.
             Catalog { request: Box<pb::ClientRequest> as catalog_request, at: Timestamp as plain }
-                => 97, (Catalog, catalog::level(request), Sender::of(request),
-                    grows: catalog::grows(request), reads_values: false);
+                => 97, (Catalog, catalog_level(request), Sender::of(request),
+                    grows: catalog_grows(request), reads_values: false);
 
             /// Deletes some of the records of dropped collections.
             CleanCatalog
@@ -277,8 +283,8 @@ macro_rules! with_commands {
 
             /// A `quorate.v1` request about sources or workers, or a worker's heartbeat that has news.
             Sources { request: Box<pb::ClientRequest> as v1_request }
-                => 160, (Migration, sources::level(request), Sender::of_sources(request),
-                    grows: sources::grows(request), reads_values: false);
+                => 160, (Migration, sources_level(request), Sender::of_sources(request),
+                    grows: sources_grow(request), reads_values: false);
 
             /// An operator's order for a subtask that an error has paused, with its worker's last report.
             Skip {

@@ -1,7 +1,7 @@
 //! The closed enum of the commands up to feature level 9.
 
 use crate::{
-    command::{Expected, LogCommand, RequestId, catalog, jobs, keys, sources},
+    command::{Expected, LogCommand, RequestId, properties},
     config::LeaseTimes,
     level::{FIRST_LEVEL, JOBS_LEVEL, KEYS_LEVEL, OPERATED_LEVEL, TIMESTAMPS_LEVEL, USERS_LEVEL},
     types::{
@@ -291,15 +291,15 @@ impl Command {
             | Self::Place
             | Self::ForceCancel { .. } => FIRST_LEVEL,
             Self::ClearAlarm { .. } | Self::DrainExecutor { .. } | Self::ForgetJobs { .. } => OPERATED_LEVEL,
-            Self::Keys { request, .. } => keys::level(request),
+            Self::Keys { request, .. } => properties::keys_level(request),
             Self::ExpireKeyLeases | Self::CompactKeys { .. } => KEYS_LEVEL,
-            Self::RegisterExecutor { request, .. } => jobs::registration_level(request),
-            Self::Jobs { request, .. } => jobs::level(request),
+            Self::RegisterExecutor { request, .. } => properties::registration_level(request),
+            Self::Jobs { request, .. } => properties::jobs_level(request),
             Self::StartRuns { .. } => JOBS_LEVEL,
             Self::RaiseTimestampBound { .. } | Self::CleanCatalog => TIMESTAMPS_LEVEL,
-            Self::Catalog { request, .. } => catalog::level(request),
+            Self::Catalog { request, .. } => properties::catalog_level(request),
             Self::Users { .. } => USERS_LEVEL,
-            Self::Sources { request, .. } => sources::level(request),
+            Self::Sources { request, .. } => properties::sources_level(request),
             Self::As { command, .. } if command.level() > USERS_LEVEL => command.level(),
             Self::As { .. } => USERS_LEVEL,
         }

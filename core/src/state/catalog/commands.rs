@@ -26,7 +26,7 @@ pub(crate) fn change(txn: &mut Txn<'_>, request: pb::ClientRequest, at: Timestam
             txn.level()
         )));
     }
-    if command::catalog::level(&request) == TICKS_LEVEL {
+    if command::properties::catalog_level(&request) == TICKS_LEVEL {
         txn.view().require_level(TICKS_LEVEL)?;
     }
 

@@ -117,7 +117,7 @@ fn remove_executor(txn: &mut Txn<'_>, id: ExecutorId) -> Outcome {
 
 /// Carries out a [`LogCommand::Jobs`](crate::command::LogCommand::Jobs).
 fn change(txn: &mut Txn<'_>, request: pb::ClientRequest) -> Outcome {
-    controller::require_level(&txn.view(), command::jobs::level(&request))?;
+    controller::require_level(&txn.view(), command::properties::jobs_level(&request))?;
 
     let reply = match request.body {
         Some(Body::ApplyJob(it)) => Reply::JobChange(apply::apply(txn, it)?),

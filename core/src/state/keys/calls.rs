@@ -2,7 +2,7 @@
 
 use super::{Tables, Txn, leases, names};
 use crate::{
-    command::keys,
+    command::properties,
     key_error::KeyError,
     level::{LARGE_REQUESTS_LEVEL, VALUE_FILES_LEVEL},
     limits::{COMPARED_VALUE_BYTES, REQUEST_BYTES, TXN_OPERATIONS},
@@ -28,7 +28,7 @@ use quorate_proto::{
 /// Carries out one call.
 pub(crate) fn change(txn: &mut Txn<'_>, request: pb::KeysRequest) -> Outcome {
     let is_large = request.encoded_len() > REQUEST_BYTES;
-    let level = keys::level(&request);
+    let level = properties::keys_level(&request);
     txn.view().require_level(if is_large { level.max(LARGE_REQUESTS_LEVEL) } else { level })?;
 
     let before = txn.user_keys().revision();

@@ -146,7 +146,7 @@ impl Feature for Tables {
 
 /// Carries out a [`LogCommand::Sources`](crate::command::LogCommand::Sources).
 fn change(txn: &mut Txn<'_>, request: pb::ClientRequest) -> Outcome {
-    let level = crate::command::sources::level(&request);
+    let level = crate::command::properties::sources_level(&request);
     txn.view().require_reached(level)?;
     txn.view().require_level(level)?;
 

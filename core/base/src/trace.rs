@@ -1,10 +1,25 @@
 //! What happened, as values: drivers turn them into log lines and metrics, tests check them.
 
+mod released;
+
+pub use released::TraceEvent;
+
+// A former name.
+#[doc(no_inline)]
+pub use self::ClusterEvent as AddedEvent;
+
 use crate::types::{AttemptId, ExecutorId, Index, JobId, LeaseId, NodeId, TaskKey, Term};
 
 /// An event that operators may want to know.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum TraceEvent {
+#[non_exhaustive]
+pub enum ClusterEvent {
+    /// An operator has ordered a subtask of a migration to leave something out.
+    OrderGiven(Box<quorate_proto::v2::Order>),
+    /// The leader asks another master to lead, because a read of its value files does not return.
+    ReadsHang,
+    /// The same, because its checkpoint takes so long that it refuses puts.
+    CheckpointBehind,
     /// The node asks the others whether it could win an election.
     PreVoteStarted {
         /// The term that it would start.
@@ -157,11 +172,11 @@ pub enum TraceEvent {
     },
 }
 
-impl TraceEvent {
-    /// Whether the event comes from applying an entry: then it is repeated at each start (`quorate_core::node::News`).
+impl ClusterEvent {
+    /// Whether a node outputs the event again when it replays its log (see `quorate_core::node::News`).
     #[must_use]
     #[inline]
-    pub const fn of_state(&self) -> bool {
+    pub fn is_repeated_at_start(&self) -> bool {
         matches!(
             self,
             Self::ExecutorRegistered { .. }
@@ -177,18 +192,6 @@ impl TraceEvent {
                 | Self::Audit { .. }
         )
     }
-}
-
-/// An event that was added since [`TraceEvent`] was closed.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum AddedEvent {
-    /// An operator has ordered a subtask of a migration to leave something out.
-    OrderGiven(Box<quorate_proto::v2::Order>),
-    /// The leader asks another master to lead, because a read of its value files does not return.
-    ReadsHang,
-    /// The same, because its checkpoint takes so long that it refuses puts.
-    CheckpointBehind,
 }
 
 /// Why a leader stopped leading.

@@ -4,7 +4,7 @@
 
 use super::{Input, Lane, Output};
 use crate::{
-    trace::AddedEvent,
+    trace::ClusterEvent,
     types::{CallKey, NodeId, RequestKey},
 };
 use quorate_proto::{v1 as pb, v2};
@@ -71,25 +71,12 @@ pub enum NodeOutput {
         /// What to ask.
         request: Box<v2::PreDispatchRequest>,
     },
-    /// Like [`Output::Trace`]. It is not repeated when a restart applies the log again.
-    Event(AddedEvent),
+    /// An event that [`Output::Trace`] cannot hold. It is not repeated when a restart applies the log again.
+    Event(ClusterEvent),
 }
 
 impl From<Output> for NodeOutput {
     fn from(output: Output) -> Self {
         Self::Released(output)
-    }
-}
-
-impl NodeOutput {
-    /// What a driver that knows only [`Output`] gets of this.
-    #[must_use]
-    pub fn into_released(self) -> Option<Output> {
-        match self {
-            Self::Released(output) => Some(output),
-            Self::Reply { key, reply, .. } => Some(Output::Reply { key, reply }),
-            // Messages and calls may be lost.
-            Self::Send { .. } | Self::PreDispatch { .. } | Self::Event(_) => None,
-        }
     }
 }

@@ -25,8 +25,8 @@ use crate::{
     level::{EARLY_RENEWALS_LEVEL, KEYS_LEVEL, TIMESTAMPS_LEVEL, V2_LEVEL},
     limits,
     mark::{self, CoverageMark},
-    state::{RecordKey, State, Timers},
-    trace::TraceEvent,
+    state::{RecordId, State, Timers},
+    trace::ClusterEvent,
     types::{CallKey, ClusterTime, ExecutorId, Incarnation, Index, LeaseId, Term, Time},
 };
 use clock::ClusterClock;
@@ -185,7 +185,7 @@ impl LeaderState {
     }
 
     /// Follows an applied entry: tracks the leases, and queues the calls for the tasks and jobs, that it has touched.
-    pub fn applied(&mut self, now: Time, state: &State, touched: &[RecordKey]) {
+    pub(crate) fn follow_entry(&mut self, now: Time, state: &State, touched: &[RecordId]) {
         self.proposed.retain(|_, index| *index > state.index());
         // The log may accept proposals again: what was put off comes before the next requests of clients.
         self.resume_at = self.resume_at.min(now);
@@ -196,8 +196,8 @@ impl LeaderState {
         self.ticks.applied(state.index());
         for key in touched {
             match key {
-                RecordKey::Participant(id) => self.ticks.follow(state, *id),
-                RecordKey::Lease(id) => match state.lease(*id) {
+                RecordId::Participant(id) => self.ticks.follow(state, *id),
+                RecordId::Lease(id) => match state.lease(*id) {
                     Some(lease) => {
                         // The lease of an executor that is cut off is written again when it has ended.
                         if let Some(pb::lease::Holder::Executor(executor)) = lease.holder
@@ -214,9 +214,9 @@ impl LeaderState {
                         self.measurements.remove(id);
                     }
                 },
-                RecordKey::KeyLease(id) => self.early_renewals.lease_changed(state, *id),
-                RecordKey::Task(key) => self.dispatch.task_changed(state, key),
-                RecordKey::Job(id) => self.dispatch.job_changed(state, id),
+                RecordId::KeyLease(id) => self.early_renewals.lease_changed(state, *id),
+                RecordId::Task(key) => self.dispatch.task_changed(state, key),
+                RecordId::Job(id) => self.dispatch.job_changed(state, id),
                 _ => {}
             }
         }
@@ -375,7 +375,7 @@ impl LeaderState {
         kind: Purpose,
         command: &LogCommand,
         index: Index,
-    ) -> Vec<TraceEvent> {
+    ) -> Vec<ClusterEvent> {
         self.proposed.insert(kind, index);
         if kind == Purpose::Timestamps {
             self.timestamps.proposed();
@@ -385,7 +385,7 @@ impl LeaderState {
         self.leases.end_proposed(leases);
         // A client that vanished is not worth an event.
         let missed = leases.iter().filter(|&&lease| !self.leases.is_session(lease));
-        missed.map(|&lease| TraceEvent::LeaseMissed { lease }).collect()
+        missed.map(|&lease| ClusterEvent::LeaseMissed { lease }).collect()
     }
 
     /// A proposal was refused, because too much is uncommitted. The next try is when another entry is applied, or a heartbeat

@@ -4,13 +4,14 @@ use super::{Divergence, Node, ticks};
 use crate::{
     codec,
     command::LogCommand,
-    contract::{Entry, NodeOutput, Output, StopReason},
+    contract::{Entry, Output, StopReason},
     level::V2_LEVEL,
     limits,
     mark::{self, CoverageMark},
     point::Failpoint,
     raft::log::entry_bytes,
-    state::{ApplyContext, FullApplied, RecordKey, StateHash, missing_value, poison::naming_panics},
+    state::{ApplyContext, RecordId, StateHash, missing_value, poison::naming_panics},
+    trace::ClusterEvent,
     types::{Index, JobId, NodeId},
 };
 use std::collections::BTreeSet;
@@ -121,8 +122,7 @@ impl Node {
         let diverged = self.diverged_members();
         let added_before = self.state.values().added_bytes();
 
-        let FullApplied { released: mut applied, events, .. } =
-            self.state.apply_proposal(&ApplyContext { index }, proposal);
+        let mut applied = self.state.apply_proposal(&ApplyContext { index }, proposal);
         if self.state.values_mut().return_lent() {
             self.plan_cover();
         }
@@ -135,23 +135,17 @@ impl Node {
             .count_applied(entry_bytes(entry).max(self.state.values().added_bytes() - added_before));
 
         self.turn.spend(self.state.effort(&applied.touched) + puts / PUTS_IN_A_RECORD);
-        self.news.applied(index, applied.trace.iter().filter(|event| event.of_state()).count());
-        for event in applied.trace {
-            self.trace(event);
-        }
-        for event in events.into_iter().filter(|_| self.news.is_new(index)) {
-            self.outputs.push_back(NodeOutput::Event(event));
-        }
+        self.trace_entry(index, applied.events);
 
         for key in &applied.touched {
             match key {
-                RecordKey::Job(job) => _ = changed.jobs.insert(job.clone()),
-                RecordKey::Task(task) => _ = changed.jobs.insert(task.job.clone()),
-                RecordKey::Message(_) => changed.feeds = true,
+                RecordId::Job(job) => _ = changed.jobs.insert(job.clone()),
+                RecordId::Task(task) => _ = changed.jobs.insert(task.job.clone()),
+                RecordId::Message(_) => changed.feeds = true,
                 _ => {}
             }
         }
-        if applied.touched.iter().any(|key| matches!(key, RecordKey::Alarm(_))) {
+        if applied.touched.iter().any(|key| matches!(key, RecordId::Alarm(_))) {
             self.alarms_changed(&diverged);
         }
 
@@ -171,9 +165,21 @@ impl Node {
         self.entry_applied(entry, Some(applied.reply));
     }
 
+    /// Outputs the events of an entry. Tapes depend on the repeated kinds coming first.
+    fn trace_entry(&mut self, index: Index, mut events: Vec<ClusterEvent>) {
+        self.news.applied(index, events.iter().filter(|event| event.is_repeated_at_start()).count());
+        for event in events.extract_if(.., |event| event.is_repeated_at_start()) {
+            self.trace(event);
+        }
+
+        if self.news.is_new(index) {
+            events.into_iter().for_each(|event| self.trace(event));
+        }
+    }
+
     /// Tells Raft and the leader's state that an entry was applied, and hashes the state at checkpoints.
-    fn after_entry(&mut self, index: Index, touched: &[RecordKey]) {
-        if touched.contains(&RecordKey::Membership) {
+    fn after_entry(&mut self, index: Index, touched: &[RecordId]) {
+        if touched.contains(&RecordId::Membership) {
             self.follow_members(index);
         } else {
             self.raft.applied(index);
@@ -185,7 +191,7 @@ impl Node {
                 lead.wall_ms = self.now.wall_ms;
                 lead.activate(self.now.time, &self.state);
             }
-            lead.applied(self.now.time, &self.state, touched);
+            lead.follow_entry(self.now.time, &self.state, touched);
         }
 
         if index.0.is_multiple_of(limits::CHECKPOINT_ENTRIES) {

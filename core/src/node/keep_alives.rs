@@ -1,7 +1,7 @@
 //! Answers the keep-alives of key leases before they are committed. `lead/early_renewals.rs` says when that is safe.
 
 use super::Node;
-use crate::{command::LogCommand, limits::PENDING_READS, state::RecordKey};
+use crate::{command::LogCommand, limits::PENDING_READS, state::RecordId};
 use core::{slice, time::Duration};
 use quorate_proto::{
     etcd::LeaseTimeToLiveResponse,
@@ -71,7 +71,7 @@ impl Node {
 
     /// Measures the commit of the entry that was just applied. A slow grant or keep-alive has used up much of its
     /// TTL before the holder hears of it, so its lease starts again now.
-    pub(super) fn measure_commit(&mut self, touched: &[RecordKey], reply: &pb::ClientReply) {
+    pub(super) fn measure_commit(&mut self, touched: &[RecordId], reply: &pb::ClientReply) {
         let Some(lead) = self.lead.as_mut().filter(|lead| lead.is_active()) else { return };
         let time = lead.time(self.now.time);
         let latency = Duration::from_millis(time.0.saturating_sub(self.state.time().0));
@@ -79,7 +79,7 @@ impl Node {
         let is_slow = lead.early_renewals.measure_commit(self.now.time, latency);
         if is_slow && matches!(reply.body, Some(Body::Keys(_))) && lead.allows_early_renewals(&self.state) {
             for key in touched {
-                if let RecordKey::KeyLease(id) = key {
+                if let RecordId::KeyLease(id) = key {
                     lead.early_renewals.renew(time, &self.state, *id);
                 }
             }

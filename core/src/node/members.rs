@@ -7,7 +7,7 @@ use crate::{
     mark::{self, CoverageMark},
     refuse::precondition,
     state::Members,
-    trace::TraceEvent,
+    trace::ClusterEvent,
     types::{Index, NodeId, StorageId},
 };
 use quorate_proto::v1 as pb;
@@ -45,7 +45,7 @@ impl Node {
     /// A master whose directory was given up raises an alarm, and does not answer from its outdated state.
     pub(super) fn raise_removal_alarm(&mut self) {
         if let Some(message) = self.identity.removal().filter(|_| self.alarm.is_none()) {
-            self.trace(TraceEvent::Removed { message: message.clone() });
+            self.trace(ClusterEvent::Removed { message: message.clone() });
             self.alarm = Some(message);
         }
     }

@@ -61,7 +61,7 @@ use crate::{
     level::{ADAPTIVE_TIMEOUTS_LEVEL, V2_LEVEL},
     raft::{Effect, Raft, RaftStart, Role, membership::Membership},
     state::State,
-    trace::TraceEvent,
+    trace::ClusterEvent,
     types::{CallKey, Index, Now, Term, Time},
 };
 use apply::Turn;
@@ -398,24 +398,25 @@ impl Node {
                 Effect::LoadSnapshot { at } => self.outputs.push_back(Output::LoadSnapshot { at }),
                 Effect::Disagrees { index, with } => self.disagrees(index, with.as_deref()),
                 Effect::Trace(event) => {
-                    if let TraceEvent::LeaderElected { term } = event {
+                    let event = ClusterEvent::from(event);
+                    if let ClusterEvent::LeaderElected { term } = event {
                         let time = self.state.time();
                         let mut lead = LeaderState::new(&self.config, term, self.now.time, time, self.calls);
                         lead.founders = self.founders();
                         self.lead = Some(lead);
                         self.fail_earlier_proposals();
                     }
-                    self.hands_over |= matches!(event, TraceEvent::TransferBegun { .. });
-                    if let TraceEvent::TransferGivenUp { to } = event {
+                    self.hands_over |= matches!(event, ClusterEvent::TransferBegun { .. });
+                    if let ClusterEvent::TransferGivenUp { to } = event {
                         self.hands_over = false;
                         self.transfer_given_up(to);
                     }
-                    if let TraceEvent::LeaderElected { .. } | TraceEvent::Following { .. } = event {
+                    if let ClusterEvent::LeaderElected { .. } | ClusterEvent::Following { .. } = event {
                         self.leader_changed();
                     }
-                    if let TraceEvent::LeaderElected { .. }
-                    | TraceEvent::Following { .. }
-                    | TraceEvent::PreVoteStarted { .. } = event
+                    if let ClusterEvent::LeaderElected { .. }
+                    | ClusterEvent::Following { .. }
+                    | ClusterEvent::PreVoteStarted { .. } = event
                     {
                         // If there is no leader by then, the node asks its peers whether it was removed.
                         self.peers.greet_by(self.now.time + self.config.timing.election_max);
@@ -442,7 +443,7 @@ impl Node {
                 // Every vote waits for the write that stores them.
                 self.raft.keep_voters(voters);
                 self.raft.grant_vote_right();
-                self.trace(TraceEvent::Bootstrapped);
+                self.trace(ClusterEvent::Bootstrapped);
             }
             Verdict::Join => self.raft.grant_vote_right(),
             Verdict::Deny => {
@@ -456,7 +457,7 @@ impl Node {
     /// Raises this node's alarm: it neither votes nor answers from its state any more.
     fn stop_serving(&mut self, message: String) {
         self.raft.withdraw_vote_right();
-        self.trace(TraceEvent::NoVote { message: message.clone() });
+        self.trace(ClusterEvent::NoVote { message: message.clone() });
         self.alarm = Some(message);
     }
 
@@ -465,8 +466,8 @@ impl Node {
         self.outputs.push_back(Output::Stop(reason));
     }
 
-    fn trace(&mut self, event: TraceEvent) {
-        self.outputs.push_back(Output::Trace(event));
+    fn trace(&mut self, event: ClusterEvent) {
+        self.outputs.push_back(NodeOutput::of_event(event));
     }
 
     /// The next output, until there is none. Never fails, never blocks.

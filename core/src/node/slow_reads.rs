@@ -3,7 +3,7 @@
 //! It hands over, and does not just step down: if all disks are slow, nobody takes over, and it goes on renewing leases.
 
 use super::Node;
-use crate::{contract::NodeOutput, trace::AddedEvent, types::Time};
+use crate::{trace::ClusterEvent, types::Time};
 use core::time::Duration;
 use std::collections::BTreeMap;
 
@@ -64,19 +64,19 @@ impl Node {
         }
 
         let (gives_way, why) = if self.log_hangs() {
-            (self.raft.give_way(), AddedEvent::ReadsHang)
+            (self.raft.give_way(), ClusterEvent::ReadsHang)
         } else if self.now.time < self.values.open.patient_until {
             return;
         } else if self.read_hangs() {
-            (self.raft.transfer(None).is_ok(), AddedEvent::ReadsHang)
+            (self.raft.transfer(None).is_ok(), ClusterEvent::ReadsHang)
         } else {
             // A checkpoint reads the files that it rewrites, and meanwhile this leader refuses all puts.
-            (self.is_checkpoint_behind() && self.raft.transfer(None).is_ok(), AddedEvent::CheckpointBehind)
+            (self.is_checkpoint_behind() && self.raft.transfer(None).is_ok(), ClusterEvent::CheckpointBehind)
         };
 
         if gives_way {
             self.values.open.patient_until = self.now.time + HAND_OVER_PAUSE;
-            self.outputs.push_back(NodeOutput::Event(why));
+            self.trace(why);
         }
     }
 

@@ -8,7 +8,7 @@ use crate::{
     mark::{self, CoverageMark},
     point::Failpoint,
     state::{Reach, State},
-    trace::TraceEvent,
+    trace::ClusterEvent,
     types::{Index, Now},
 };
 use quorate_proto::v1 as pb;
@@ -226,7 +226,7 @@ impl Node {
         let entries = limits::several_pieces(limits::RELEASED_ENTRIES as usize);
         let piece = Index(self.raft.first_index().0 + entries as u64);
         if let Some(index) = self.raft.compact(index.min(piece)) {
-            self.trace(TraceEvent::Compacted { index });
+            self.trace(ClusterEvent::Compacted { index });
         }
     }
 

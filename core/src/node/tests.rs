@@ -24,7 +24,7 @@ use crate::{
     command::{Command, Proposal},
     contract::{FlowControl, LeaseTimes, LogPosition, MemberAddress, Timing, Write},
     state::ApplyContext,
-    trace::AddedEvent,
+    trace::{AddedEvent, TraceEvent},
     types::{ClusterId, ClusterTime, NodeId, RequestKey, StorageId, Term},
 };
 use core::time::Duration;

@@ -1,6 +1,6 @@
 //! The methods of [`LeaderState`] that use released types. They omit what those types cannot express.
 
-use super::command::Command;
+use super::{command::Command, record_key::RecordKey};
 use crate::{
     command::{LogCommand, Purpose},
     lead::LeaderState,
@@ -59,6 +59,11 @@ fn narrow((purpose, command): (Purpose, LogCommand)) -> Option<(ProposalKind, Co
 }
 
 impl LeaderState {
+    /// Follows an applied entry: tracks the leases that it has touched, and queues calls to executors.
+    pub fn applied(&mut self, now: Time, state: &State, touched: &[RecordKey]) {
+        self.follow_entry(now, state, &RecordKey::widen_all(touched));
+    }
+
     /// The commands up to feature level 9 that are due, each with its purpose. The caller reports with
     /// [`proposed`](Self::proposed) which ones were accepted.
     #[must_use]
@@ -80,7 +85,8 @@ impl LeaderState {
 
     /// Notes that Raft has accepted a proposal. Returns an event for each missed lease that it ends.
     pub fn proposed(&mut self, kind: ProposalKind, command: &Command, index: Index) -> Vec<TraceEvent> {
-        self.note_proposed(kind.widen(), &command.clone().widen(), index)
+        let events = self.note_proposed(kind.widen(), &command.clone().widen(), index);
+        events.into_iter().filter_map(|event| event.try_into().ok()).collect()
     }
 
     /// The command for an executor's reports that are worth an entry, unless such a command is in flight.

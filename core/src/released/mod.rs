@@ -42,4 +42,5 @@ pub(crate) mod command_v2;
 pub(crate) mod lead;
 mod node;
 pub(crate) mod proposal;
+pub(crate) mod record_key;
 pub(crate) mod state;

@@ -5,6 +5,7 @@ use crate::{
     level::V2_LEVEL,
     node::Node,
     tape::{StartRef, TapeWriter},
+    trace::{ClusterEvent, TraceEvent},
     types::Now,
 };
 
@@ -86,5 +87,26 @@ impl<S: FnMut(&[u8])> TapeWriter<S> {
     pub fn begin(sink: S, start: &StartRef<'_>) -> Self {
         let config = &released_config(start.config.clone(), start.recovered);
         Self::begin_full(sink, &StartRef { config, ..*start })
+    }
+}
+
+impl NodeOutput {
+    /// Released drivers expect an event in [`Output::Trace`] whenever that can hold it.
+    pub(crate) fn of_event(event: ClusterEvent) -> Self {
+        match TraceEvent::try_from(event) {
+            Ok(event) => Output::Trace(event).into(),
+            Err(event) => Self::Event(event),
+        }
+    }
+
+    /// What a driver that knows only [`Output`] gets of this.
+    #[must_use]
+    pub fn into_released(self) -> Option<Output> {
+        match self {
+            Self::Released(output) => Some(output),
+            Self::Reply { key, reply, .. } => Some(Output::Reply { key, reply }),
+            // Messages and calls may be lost.
+            Self::Send { .. } | Self::PreDispatch { .. } | Self::Event(_) => None,
+        }
     }
 }

@@ -1,7 +1,7 @@
 //! The one interface between a feature and the rest of the state machine.
 
 use super::{
-    RecordKey,
+    RecordId,
     rights::{Rights, Verdict},
     shared::View,
     txn::ApplyTxn,
@@ -145,7 +145,7 @@ pub(crate) trait Feature {
     // Invariants, which the simulator and the fuzzers check.
 
     /// Checks the invariants of a record that was just put or deleted.
-    fn check_record(&self, view: &View<'_>, key: &RecordKey) -> Result<(), String> {
+    fn check_record(&self, view: &View<'_>, key: &RecordId) -> Result<(), String> {
         Ok(())
     }
 

@@ -42,8 +42,8 @@ pub use jobs::{JobFacts, StopCause, TaskFacts, label_filter};
 pub use keys::KeyStatus;
 pub(crate) use machine::missing_value;
 pub use machine::{
-    Applied, ApplyContext, Checkpoint, Decoder, FullApplied, InheritError, RecoveryBlocker, RestoreParams,
-    State, Stats,
+    ApplyContext, ApplyOutcome, Checkpoint, Decoder, InheritError, RecoveryBlocker, RestoreParams, State,
+    Stats,
 };
 pub use migration::TargetKind;
 pub(crate) use migration::worker_offline;
@@ -59,6 +59,10 @@ pub use store::{
 
 // Former names and paths.
 pub use crate::{
+    released::{
+        record_key::RecordKey,
+        state::{Applied, FullApplied},
+    },
     survivor::{RecoverySource, RecoverySource as Survivor, RestoredCluster, RestoredCluster as Heir},
     types::StateHash,
 };
@@ -78,6 +82,7 @@ feature::features! {
 
 // The name of a kind is in the keys of its records, and is never used again. A name that begins with `~` hides them from reads.
 // Clients read a record at `/_frame/NAME/ID`, and the right to an area is the right to that prefix: give both the same name.
+// A new kind goes at the end. If it has only one record, its id is `()`.
 records::kinds! {
     many {
         /// `alarms/<node>`
@@ -173,7 +178,7 @@ records::kinds! {
         /// `preemption`
         Preemption = "preemption": pb::PreemptionRound;
     }
-    added {
+    from_level_10 {
         /// `executor-levels/<executor>`
         ExecutorLevel(ExecutorId) = "executor-levels": v2::ExecutorLevel;
         /// `executor-absences/<executor>`

@@ -1,14 +1,14 @@
 //! What a rule may change while one entry is applied. Records are written only here.
 
 use super::{
-    AddedKey, RecordKey,
-    records::{FullKey, Record, Stamp},
+    RecordId,
+    records::{Record, Stamp},
     shared::{Contents, SharedTables, View, alarms::WHOLE_CLUSTER, compat::operator_alarm},
     store::{Store, Version},
 };
 use crate::{
     key_error::KeyError,
-    trace::{AddedEvent, TraceEvent},
+    trace::ClusterEvent,
     types::{ClusterTime, ExecutorId, Index, LeaseId, Revision},
 };
 use pb::lease::Holder;
@@ -19,15 +19,13 @@ use std::collections::BTreeSet;
 #[derive(Debug, Default)]
 pub(crate) struct Effects {
     /// The records that were put or deleted.
-    pub(crate) touched: BTreeSet<RecordKey>,
-    /// The same of the kinds that were added.
-    pub(crate) touched_added: BTreeSet<AddedKey>,
+    pub(crate) touched: BTreeSet<RecordId>,
+    /// See [`ApplyTxn::touched_count`].
+    touched_count: usize,
     /// Events for the log that operators read.
-    pub(crate) trace: Vec<TraceEvent>,
-    /// The same of the kinds that were added.
-    pub(crate) events: Vec<AddedEvent>,
+    pub(crate) events: Vec<ClusterEvent>,
     /// Records that their feature must look at again before the entry ends.
-    dirty: BTreeSet<RecordKey>,
+    dirty: BTreeSet<RecordId>,
 }
 
 /// The state while one entry is applied. Nothing is rolled back, so a rule checks all it needs before it writes.
@@ -154,16 +152,21 @@ impl<T> ApplyTxn<'_, T> {
     }
 
     /// The records that this entry has put or deleted so far.
-    pub(crate) const fn touched(&self) -> &BTreeSet<RecordKey> {
+    pub(crate) const fn touched(&self) -> &BTreeSet<RecordId> {
         &self.effects.touched
     }
 
+    /// How many of the touched records are of kinds that [predate level 10](RecordId::predates_level_10).
+    pub(crate) const fn touched_count(&self) -> usize {
+        self.effects.touched_count
+    }
+
     /// Records that their feature must look at again before the entry ends.
-    pub(crate) const fn dirty(&self) -> &BTreeSet<RecordKey> {
+    pub(crate) const fn dirty(&self) -> &BTreeSet<RecordId> {
         &self.effects.dirty
     }
 
-    pub(crate) const fn dirty_mut(&mut self) -> &mut BTreeSet<RecordKey> {
+    pub(crate) const fn dirty_mut(&mut self) -> &mut BTreeSet<RecordId> {
         &mut self.effects.dirty
     }
 
@@ -172,12 +175,7 @@ impl<T> ApplyTxn<'_, T> {
     }
 
     /// Adds an event to the log that operators read.
-    pub(crate) fn trace(&mut self, event: TraceEvent) {
-        self.effects.trace.push(event);
-    }
-
-    /// Like [`trace`](Self::trace).
-    pub(crate) fn event(&mut self, event: AddedEvent) {
+    pub(crate) fn trace(&mut self, event: ClusterEvent) {
         self.effects.events.push(event);
     }
 
@@ -251,16 +249,16 @@ impl<T> ApplyTxn<'_, T> {
     }
 
     /// Writes a record's bytes to the system store, or deletes them.
-    fn store(&mut self, key: FullKey, value: Option<&[u8]>) {
+    fn store(&mut self, key: RecordId, value: Option<&[u8]>) {
         match value {
             Some(value) => self.contents.records.put(&key.bytes(), value),
             None => _ = self.contents.records.delete(&key.bytes()),
         }
 
-        match key {
-            FullKey::Released(key) => self.effects.touched.insert(key),
-            FullKey::Added(key) => self.effects.touched_added.insert(key),
-        };
+        let is_counted = key.predates_level_10();
+        if self.effects.touched.insert(key) && is_counted {
+            self.effects.touched_count += 1;
+        }
     }
 
     /// The same transaction, on other tables.

@@ -28,7 +28,7 @@ pub(super) use table::{Segment, Statistics};
 pub(super) use timestamps::TimestampBound;
 
 use super::{
-    RecordKey,
+    RecordId,
     feature::{Feature, Handled, QueryOutcome, Restore, RestoreStep, Timers, not_mine},
     rights::{Rights, Verdict},
     shared::View,
@@ -250,8 +250,8 @@ impl Feature for Tables {
         true
     }
 
-    fn check_record(&self, view: &View<'_>, key: &RecordKey) -> Result<(), String> {
-        if let RecordKey::Lease(id) = *key
+    fn check_record(&self, view: &View<'_>, key: &RecordId) -> Result<(), String> {
+        if let RecordId::Lease(id) = *key
             && let Some(Holder::Participant(holder)) = view.shared.leases.holder(id)
             && self.participant(ParticipantId(holder)).is_none_or(|it| it.lease != id.0)
         {

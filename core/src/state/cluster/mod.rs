@@ -8,7 +8,7 @@ mod permissions;
 mod sessions;
 
 use super::{
-    RecordKey,
+    RecordId,
     feature::{Feature, Handled, LeaseClaim, Restore, RestoreStep, not_mine},
     rights::{Rights, Verdict},
     shared::View,
@@ -115,8 +115,8 @@ impl Feature for Tables {
         restore.keeps_sessions && matches!(lease.holder, Some(Holder::Session(_)))
     }
 
-    fn check_record(&self, view: &View<'_>, key: &RecordKey) -> Result<(), String> {
-        if let RecordKey::Lease(id) = *key
+    fn check_record(&self, view: &View<'_>, key: &RecordId) -> Result<(), String> {
+        if let RecordId::Lease(id) = *key
             && let Some(Holder::Session(session)) = view.shared.leases.holder(id)
             && view.sessions.lease(SessionId(session)) != Some(id)
         {

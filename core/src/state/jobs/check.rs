@@ -6,22 +6,22 @@ use super::{
     tables::Tables,
 };
 use crate::{
-    state::{RecordKey, shared::View},
+    state::{RecordId, shared::View},
     types::{ExecutorId, JobId, LeaseId, TaskKey},
 };
 use pb::{JobState, TaskState, lease::Holder};
 use quorate_proto::v1 as pb;
 
 /// Checks the invariants of one record.
-pub(crate) fn record(tables: &Tables, view: &View<'_>, key: &RecordKey) -> Result<(), String> {
+pub(crate) fn record(tables: &Tables, view: &View<'_>, key: &RecordId) -> Result<(), String> {
     match key {
-        RecordKey::Executor(id) => check_executor(tables, view, *id),
-        RecordKey::Job(id) => check_job(tables, id),
-        RecordKey::Lease(id) => check_lease(tables, view, *id),
-        RecordKey::Task(key) => check_task(tables, key),
-        RecordKey::Reservation(key) => check_reservation(tables, view, key),
-        RecordKey::Ports(key) | RecordKey::Published(key) => check_ports(tables, key),
-        RecordKey::Restart(id) | RecordKey::Deadline(id) => check_job(tables, id),
+        RecordId::Executor(id) => check_executor(tables, view, *id),
+        RecordId::Job(id) => check_job(tables, id),
+        RecordId::Lease(id) => check_lease(tables, view, *id),
+        RecordId::Task(key) => check_task(tables, key),
+        RecordId::Reservation(key) => check_reservation(tables, view, key),
+        RecordId::Ports(key) | RecordId::Published(key) => check_ports(tables, key),
+        RecordId::Restart(id) | RecordId::Deadline(id) => check_job(tables, id),
         _ => Ok(()),
     }
 }

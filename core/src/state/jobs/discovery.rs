@@ -11,7 +11,7 @@ use super::{
 use crate::{
     refuse::invalid,
     state::{
-        RecordKey,
+        RecordId,
         feature::Outcome,
         page::Page,
         records::Name,
@@ -32,7 +32,7 @@ pub(crate) fn follow(txn: &mut Txn<'_>) {
     }
 
     let changed = txn.touched().iter().filter_map(|key| match key {
-        RecordKey::Task(key) | RecordKey::Ports(key) => Some(key.clone()),
+        RecordId::Task(key) | RecordId::Ports(key) => Some(key.clone()),
         _ => None,
     });
     for key in BTreeSet::from_iter(changed) {

@@ -1,7 +1,7 @@
 //! Estimates how long entries about jobs keep a master's loop busy, in records that are written. No decision depends on it.
 
 use super::Tables;
-use crate::{state::RecordKey, types::ExecutorId};
+use crate::{state::RecordId, types::ExecutorId};
 
 /// With fewer executors and tasks, even the most entries that a step applies are quick.
 const SMALL_FLEET: usize = 512;
@@ -12,7 +12,7 @@ const RECORDS_IN_A_ROUND: usize = 64;
 
 impl Tables {
     /// The effort of an entry that has touched these records.
-    pub(crate) fn effort(&self, touched: &[RecordKey]) -> usize {
+    pub(crate) fn effort(&self, touched: &[RecordId]) -> usize {
         if self.fleet.len() + self.jobs.sizes().1 < SMALL_FLEET {
             return 0;
         }
@@ -21,11 +21,11 @@ impl Tables {
         let mut last_job = None;
         for key in touched {
             effort += match key {
-                RecordKey::Task(_) | RecordKey::Job(_) | RecordKey::Executor(_) => 1,
-                RecordKey::Preemption => RECORDS_IN_A_ROUND,
+                RecordId::Task(_) | RecordId::Job(_) | RecordId::Executor(_) => 1,
+                RecordId::Preemption => RECORDS_IN_A_ROUND,
                 _ => 0,
             };
-            if let RecordKey::Task(task) = key
+            if let RecordId::Task(task) = key
                 && last_job.replace(&task.job) != Some(&task.job)
             {
                 effort += self.jobs.counts(&task.job).total() as usize / TASKS_IN_A_RECORD;

@@ -52,7 +52,7 @@ pub(crate) use tables::Tables;
 pub use tables::demand::label_filter;
 
 use super::{
-    RecordKey,
+    RecordId,
     feature::{Feature, Handled, LeaseClaim, QueryOutcome, Restore, RestoreStep, Timers},
     rights::{Rights, Verdict},
     shared::View,
@@ -213,7 +213,7 @@ impl Feature for Tables {
             if txn
                 .touched()
                 .iter()
-                .any(|key| matches!(key, RecordKey::Ports(_) | RecordKey::Reservation(_) | RecordKey::Job(_)))
+                .any(|key| matches!(key, RecordId::Ports(_) | RecordId::Reservation(_) | RecordId::Job(_)))
             {
                 reconcile::run(txn);
             }
@@ -237,7 +237,7 @@ impl Feature for Tables {
         }
     }
 
-    fn check_record(&self, view: &View<'_>, key: &RecordKey) -> Result<(), String> {
+    fn check_record(&self, view: &View<'_>, key: &RecordId) -> Result<(), String> {
         check::record(self, view, key)
     }
 

@@ -12,7 +12,7 @@ use crate::{
     offer,
     query::Query,
     state::{
-        Area, RecordKey,
+        Area, RecordId,
         rights::{
             Mode::{Read, Write},
             Rights, Verdict,
@@ -119,7 +119,7 @@ fn may_apply(rights: &Rights<'_>, id: &str, specification: Option<SpecificationR
 
     let project = &options.placement().project;
     if !project.is_empty() {
-        rights.key(Read, &RecordKey::Project(project.clone()).public_key())?;
+        rights.key(Read, &RecordId::Project(project.clone()).public_key())?;
     }
 
     for rule in &specification.extension().publish {

@@ -18,7 +18,7 @@ use crate::{
     limits::{JOBS_SCANNED, PAIR_VALUE_BYTES, piece},
     refuse::{invalid, not_found, precondition},
     state::{
-        Area, RecordKey,
+        Area, RecordId,
         feature::Outcome,
         page::Page,
         rights::{Mode, Rights},
@@ -127,7 +127,7 @@ impl Tables {
         // the caller.
         let from = after.map_or_else(|| "jobs/".to_owned(), |after| format!("jobs/{after}\0"));
         let ids = rights.readable(view.records, Space::System, from.as_bytes()).map_while(|item| {
-            let Some(RecordKey::Job(id)) = RecordKey::parse(item.key()) else { return None };
+            let Some(RecordId::Job(id)) = RecordId::parse(item.key()) else { return None };
             Some((self.jobs.job(&id)?, id))
         });
         for (scanned, (job, id)) in ids.enumerate() {
@@ -349,5 +349,5 @@ Duration::from_millis(policy.replace_after_ms)
 }
 
 fn may_read_project(rights: &Rights<'_>, name: &str) -> bool {
-    rights.key(Mode::Read, &RecordKey::Project(name.to_owned()).public_key()).is_ok()
+    rights.key(Mode::Read, &RecordId::Project(name.to_owned()).public_key()).is_ok()
 }

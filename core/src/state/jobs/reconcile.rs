@@ -15,7 +15,7 @@ use super::{
 use crate::{
     level::{EXTENDED_LEVEL, JOBS_LEVEL, SAFEGUARDS_LEVEL, V2_LEVEL},
     limits::{EXPIRIES, piece},
-    state::RecordKey,
+    state::RecordId,
     types::JobId,
 };
 use pb::JobType;
@@ -59,8 +59,8 @@ pub(crate) fn reconcile_jobs(txn: &mut Txn<'_>) {
 
     let tables = txn.tables();
     let changed = txn.touched().iter().filter_map(|key| match key {
-        RecordKey::Job(id) => Some(id),
-        RecordKey::Task(task) => Some(&task.job),
+        RecordId::Job(id) => Some(id),
+        RecordId::Task(task) => Some(&task.job),
         _ => None,
     });
     let woken =

@@ -18,7 +18,7 @@ use crate::{
     level::searched_placements,
     limits::{CLAIMED_EXECUTORS, SEARCHED_PLACEMENTS},
     offer::SLOTS,
-    state::RecordKey,
+    state::RecordId,
     types::{ExecutorId, JobId, TaskKey},
 };
 use core::cmp::Reverse;
@@ -92,9 +92,9 @@ impl Survey {
 
         let mut vacating = BTreeSet::new();
         for key in txn.touched() {
-            if let RecordKey::Executor(id) = key {
+            if let RecordId::Executor(id) = key {
                 open.insert(*id);
-            } else if let RecordKey::Task(key) = key
+            } else if let RecordId::Task(key) = key
                 && let Some(task) = tables.jobs.task(key).filter(|task| task.executor == 0)
                 && tables.fleet.get(ExecutorId(task.last_executor)).is_some()
             {

@@ -7,13 +7,13 @@ use crate::{
     mark::{self, CoverageMark},
     refuse::invalid,
     state::{
-        AddedKey, RecordKey,
+        RecordId,
         access::{NOBODY, audit, owners},
         feature::{Handled, Outcome},
         shared::sessions::Admission,
         txn::{ApplyTxn, Effects},
     },
-    trace::{AddedEvent, TraceEvent},
+    trace::ClusterEvent,
     types::{Index, LeaseId, SessionId},
 };
 use quorate_proto::v1 as pb;
@@ -28,43 +28,26 @@ pub struct ApplyContext {
 
 /// What an entry did.
 #[derive(Clone, Debug)]
-pub struct Applied {
+#[non_exhaustive]
+pub struct ApplyOutcome {
     /// The answer for the client, if one has asked.
     pub reply: pb::ClientReply,
-    /// The records that were put or deleted, each once, in order.
-    pub touched: Vec<RecordKey>,
+    /// The records that were put or deleted, sorted and without duplicates.
+    pub touched: Vec<RecordId>,
     /// Events for the log that operators read.
-    pub trace: Vec<TraceEvent>,
+    pub events: Vec<ClusterEvent>,
 }
 
-/// What an entry did, with the effects that were added since [`Applied`] was closed.
-#[derive(Clone, Debug)]
-#[non_exhaustive]
-pub struct FullApplied {
-    /// The answer, and the released kinds of records and events.
-    pub released: Applied,
-    /// Further events for the log that operators read.
-    pub events: Vec<AddedEvent>,
-    pub(super) touched_added: Vec<AddedKey>,
-}
-
-impl FullApplied {
-    /// Whether a record of any kind was put or deleted.
-    #[must_use]
-    pub fn has_touched(&self) -> bool {
-        !self.released.touched.is_empty() || !self.touched_added.is_empty()
-    }
-
+impl ApplyOutcome {
     /// An entry that has changed nothing.
     const fn only(reply: pb::ClientReply) -> Self {
-        let released = Applied { reply, touched: Vec::new(), trace: Vec::new() };
-        Self { released, events: Vec::new(), touched_added: Vec::new() }
+        Self { reply, touched: Vec::new(), events: Vec::new() }
     }
 }
 
 impl State {
     /// Applies one entry. A command whose conditions no longer hold is refused or does nothing.
-    pub fn apply_proposal(&mut self, context: &ApplyContext, proposal: LogProposal) -> FullApplied {
+    pub fn apply_proposal(&mut self, context: &ApplyContext, proposal: LogProposal) -> ApplyOutcome {
         debug_assert!(context.index > self.contents.index, "entries are applied once, and in order");
         self.contents.index = context.index;
         self.contents.time = self.contents.time.max(proposal.time);
@@ -87,12 +70,12 @@ impl State {
         };
 
         match admission {
-            Admission::Answered(reply) => FullApplied::only(*reply),
-            Admission::Refused(refusal) => FullApplied::only(self.reply(Err(refusal))),
+            Admission::Answered(reply) => ApplyOutcome::only(*reply),
+            Admission::Refused(refusal) => ApplyOutcome::only(self.reply(Err(refusal))),
             Admission::Fresh => {
                 let applied = self.carry_out(wall_ms, caller, session, command);
                 if let Some(request) = &request {
-                    self.contents.sessions.answered(request, digest, &applied.released.reply);
+                    self.contents.sessions.answered(request, digest, &applied.reply);
                 }
                 applied
             }
@@ -111,7 +94,7 @@ impl State {
         named: Option<Arc<pb::Caller>>,
         session: Option<SessionId>,
         command: LogCommand,
-    ) -> FullApplied {
+    ) -> ApplyOutcome {
         let caller = named.as_deref().unwrap_or(&NOBODY);
         let allowed = if named.is_none() && command.is_of_masters() {
             Ok(())
@@ -141,7 +124,7 @@ impl State {
         };
         if let (Ok(Some(owner)), Some(Ok(_))) = (owner, &outcome) {
             let granted = LeaseId(txn.contents_mut().counters.leases);
-            debug_assert!(txn.touched().contains(&RecordKey::Lease(granted)), "a claimed lease is granted");
+            debug_assert!(txn.touched().contains(&RecordId::Lease(granted)), "a claimed lease is granted");
             txn.put(&granted, owner);
         }
         for feature in features {
@@ -155,13 +138,12 @@ impl State {
             None => pb::ClientReply { index: index.0, body: None },
         };
 
-        let Effects { touched, touched_added, mut trace, events, .. } = effects;
+        let Effects { touched, mut events, .. } = effects;
         if let Some(action) = action.map(|action| audit::completed(action, &reply)) {
-            trace.push(TraceEvent::Audit { index, caller: named.unwrap_or_default(), action, refused });
+            events.push(ClusterEvent::Audit { index, caller: named.unwrap_or_default(), action, refused });
         }
 
-        let released = Applied { reply, touched: touched.into_iter().collect(), trace };
-        FullApplied { released, events, touched_added: touched_added.into_iter().collect() }
+        ApplyOutcome { reply, touched: touched.into_iter().collect(), events }
     }
 
     /// Checks the lease that a command is going to grant against the caller's limits. Returns the owner to record for it.

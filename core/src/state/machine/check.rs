@@ -1,33 +1,22 @@
 //! Checks the invariants of a state, for oracles.
 
-use super::{FullApplied, State, load_record};
-use crate::state::{AllTables, RecordKey, records::FullKey, shared::Contents, store::Version};
+use super::{State, load_record};
+use crate::state::{AllTables, RecordId, shared::Contents, store::Version};
 
 impl State {
     /// Checks these records against their tables, and against the invariants of their features. For oracles.
     ///
     /// # Errors
     /// The first difference.
-    pub fn check_touched(&self, touched: &[RecordKey]) -> Result<(), String> {
+    pub fn check_records(&self, touched: &[RecordId]) -> Result<(), String> {
         for key in touched {
-            self.check_stored(&FullKey::Released(key.clone()))?;
+            self.check_stored(key)?;
             self.check_record(key)?;
         }
         Ok(())
     }
 
-    /// Like [`check_touched`](Self::check_touched), for all records that the last entry has put or deleted.
-    ///
-    /// # Errors
-    /// The first difference.
-    pub fn check_applied(&self, applied: &FullApplied) -> Result<(), String> {
-        for key in &applied.touched_added {
-            self.check_stored(&FullKey::Added(key.clone()))?;
-        }
-        self.check_touched(&applied.released.touched)
-    }
-
-    fn check_stored(&self, key: &FullKey) -> Result<(), String> {
+    fn check_stored(&self, key: &RecordId) -> Result<(), String> {
         let stored = self.contents.records.get(&key.bytes()).map_or(&[][..], Version::record);
         if !self.tables.agree(key, stored).map_err(|why| format!("record {key:?}: {why}"))? {
             return Err(format!("{key:?}: the table holds another record than the store"));
@@ -69,16 +58,16 @@ impl State {
             return Err(format!("the hash is {:x}, counted again {:x}", self.hash().0, self.hash_of(sums).0));
         }
 
-        // The rebuild has parsed every key. The features check their records of added kinds as a whole.
+        // The rebuild has parsed every key.
         records
             .iter()
-            .filter_map(|item| RecordKey::parse(item.key()))
+            .filter_map(|item| RecordId::parse(item.key()))
             .try_for_each(|key| self.check_record(&key))?;
         self.tables.features().iter().try_for_each(|feature| feature.check(&self.view()))
     }
 
-    fn check_record(&self, key: &RecordKey) -> Result<(), String> {
-        if let RecordKey::Lease(id) = *key
+    fn check_record(&self, key: &RecordId) -> Result<(), String> {
+        if let RecordId::Lease(id) = *key
             && self.lease(id).is_some_and(|lease| lease.holder.is_none())
         {
             return Err(format!("lease {id} has no holder"));

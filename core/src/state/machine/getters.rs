@@ -4,7 +4,7 @@ use super::{State, level};
 use crate::{
     key_error::KeyError,
     state::{
-        JobFacts, RecordKey, TaskFacts,
+        JobFacts, RecordId, TaskFacts,
         access::Access,
         keys::KeyStatus,
         rights::{Mode, Rights},
@@ -104,7 +104,7 @@ impl State {
     }
 
     /// How long an entry has taken that has touched these records, in the unit of [`TURN_RECORDS`](crate::limits::TURN_RECORDS).
-    pub(crate) fn effort(&self, touched: &[RecordKey]) -> usize {
+    pub(crate) fn effort(&self, touched: &[RecordId]) -> usize {
         self.tables.jobs.effort(touched)
     }
 

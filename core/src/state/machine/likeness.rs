@@ -4,7 +4,7 @@ use super::{State, load_record};
 use crate::{
     codec::CodecError,
     level::{FEATURE_LEVEL, KEYS_LEVEL},
-    state::RecordKey,
+    state::RecordId,
     types::{ClusterTime, Index},
 };
 use prost::Message as _;
@@ -64,9 +64,9 @@ impl State {
 }
 
 pub(super) fn is_work(key: &[u8], value: &[u8]) -> bool {
-    use RecordKey::{Alarm, KeyLease, KeyLimits, Lease, Membership, Name, Owner, Role};
+    use RecordId::{Alarm, KeyLease, KeyLimits, Lease, Membership, Name, Owner, Role};
 
-    match RecordKey::parse(key) {
+    match RecordId::parse(key) {
         Some(Membership | Name(_) | Alarm(_) | Role(_) | Owner(_) | KeyLease(_) | KeyLimits) => false,
         Some(Lease(_)) => {
             !matches!(pb::Lease::decode(value), Ok(pb::Lease { holder: Some(Holder::Session(_)), .. }))

@@ -14,7 +14,7 @@ mod restore;
 mod snapshot;
 mod stats;
 
-pub use apply::{Applied, ApplyContext, FullApplied};
+pub use apply::{ApplyContext, ApplyOutcome};
 pub use checkpoint::Checkpoint;
 pub(crate) use checkpoint::missing_value;
 pub use decoder::Decoder;
@@ -22,10 +22,9 @@ pub use restore::{InheritError, RecoveryBlocker, RestoreParams};
 pub use stats::Stats;
 
 use super::{
-    AllTables, FEATURES,
+    AllTables, FEATURES, RecordId,
     feature::{Feature, Outcome},
     hash::{Kind, Sum, digest},
-    records::FullKey,
     shared::{Contents, View},
     store::{ValueError, Version},
     txn::{ApplyTxn, Effects},
@@ -154,7 +153,7 @@ impl State {
 /// Adds one stored record to the tables.
 fn load_record(tables: &mut AllTables, item: &Version) -> Result<(), CodecError> {
     let bad = |why: String| CodecError(format!("record {}: {why}", String::from_utf8_lossy(item.key())));
-    let key = FullKey::parse(item.key()).ok_or_else(|| bad("no such kind of key".to_owned()))?;
+    let key = RecordId::parse(item.key()).ok_or_else(|| bad("no such kind of key".to_owned()))?;
     tables.load(&key, item.record()).map_err(bad)
 }
 

@@ -22,7 +22,7 @@ impl State {
         self.contents.index = self.contents.index.next();
 
         let master = Arc::new(pb::Caller { master: true, ..Default::default() });
-        match self.carry_out(0, Some(master), None, command).released.reply.body {
+        match self.carry_out(0, Some(master), None, command).reply.body {
             Some(Body::Refusal(refusal)) => Err(refusal),
             _ => Ok(()),
         }

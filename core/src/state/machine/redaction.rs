@@ -1,13 +1,13 @@
 //! The records that a caller with the permission `read simulations` gets.
 //!
-//! The matches name every kind of record, so that whoever adds one must decide whether it can hold a secret.
+//! The match names every kind of record, so that whoever adds one must decide whether it can hold a secret.
 
 use super::{State, likeness::is_work};
 use crate::{
     limits::PAGE_BYTES,
     state::{
-        AddedKey, Area, Mode, RecordKey, Rights, jobs, migration,
-        records::{Coded, FullKey, redact},
+        Area, Mode, RecordId, Rights, jobs, migration,
+        records::{Coded, redact},
     },
     types::JobId,
 };
@@ -45,13 +45,12 @@ impl State {
         let mut bytes = 0;
 
         for (key, value) in records.filter(|(key, value)| is_work(key, value)) {
-            let shown = match FullKey::parse(key).expect("a state has only records of known kinds") {
-                FullKey::Released(RecordKey::Job(id)) if is_closed(rights, &id) => {
+            let shown = match RecordId::parse(key).expect("a state has only records of known kinds") {
+                RecordId::Job(id) if is_closed(rights, &id) => {
                     page.redacted_jobs.push(id.to_string());
                     Some(edited(value, jobs::redaction::job))
                 }
-                FullKey::Released(kind) => released(rights, &kind, value),
-                FullKey::Added(kind) => added(&kind, value),
+                kind => redacted(rights, &kind, value),
             };
             let Some(value) = shown else { continue };
 
@@ -79,8 +78,8 @@ fn edited<R: Coded>(value: &[u8], edit: impl FnOnce(&mut R)) -> Bytes {
 
 /// `None`: the record is left out.
 #[rustfmt::skip]
-fn released(rights: &Rights<'_>, kind: &RecordKey, value: &[u8]) -> Option<Bytes> {
-    use RecordKey as K;
+fn redacted(rights: &Rights<'_>, kind: &RecordId, value: &[u8]) -> Option<Bytes> {
+    use RecordId as K;
 
     Some(match kind {
         K::JobVersion((id, _)) if is_closed(rights, id) => edited(value, jobs::redaction::version),
@@ -98,31 +97,20 @@ fn released(rights: &Rights<'_>, kind: &RecordKey, value: &[u8]) -> Option<Bytes
             }
         }),
 
-        K::Access | K::Alarm(_) | K::KeyLease(_) | K::KeyLimits | K::Membership | K::Name(_) | K::Owner(_)
-        | K::Password(_) | K::Role(_) | K::Setting(_) | K::User(_) => return None,
+        K::Access | K::Alarm(_) | K::EarlyRenewals(()) | K::EndedLogins(_) | K::KeyLease(_) | K::KeyLimits
+        | K::LastBackup(()) | K::Membership | K::Name(_) | K::Order(_) | K::Owner(_) | K::Password(_)
+        | K::Role(_) | K::Setting(_) | K::User(_) => return None,
 
-        K::Bound(_) | K::Collection(_) | K::Deadline(_) | K::Drained(_) | K::Feed(_) | K::Ids | K::Job(_)
-        | K::JobType(_) | K::JobVersion(_) | K::Lease(_) | K::Level | K::Participant(_) | K::Partition(_)
-        | K::Placement | K::Policy(_) | K::Ports(_) | K::Preemption | K::Project(_) | K::Published(_)
-        | K::Reservation(_) | K::Resource(_) | K::Restart(_) | K::Segment(_) | K::SourceFence
-        | K::Statistics(_) | K::Task(_) | K::Tenant(_) | K::Timestamps | K::WorkerBound(_) => {
+        K::Bound(_) | K::Channel(_) | K::Collection(_) | K::Deadline(_) | K::Drained(_)
+        | K::ExecutorAbsence(_) | K::ExecutorLevel(_) | K::Feed(_) | K::Ids | K::Job(_) | K::JobType(_)
+        | K::JobVersion(_) | K::Lease(_) | K::Level | K::Load(_) | K::LostExecutor(_) | K::Participant(_)
+        | K::Partition(_) | K::Place(_) | K::PlaceSearch(()) | K::Placement | K::Policy(_) | K::Ports(_)
+        | K::Preemption | K::PreemptionSweep(()) | K::Project(_) | K::Published(_) | K::QueryNode(_)
+        | K::Reservation(_) | K::Resource(_) | K::Restart(_) | K::Segment(_) | K::ServiceClaim(_)
+        | K::SourceFence | K::Statistics(_) | K::Task(_) | K::Tenant(_) | K::TenantNodes(_)
+        | K::TickSettings(()) | K::Timestamps | K::VersionImage(_) | K::WorkerBound(_) | K::Writer(_)
+        | K::WriterLoss(()) => {
             Bytes::copy_from_slice(value)
         }
     })
-}
-
-/// Like [`released`].
-#[rustfmt::skip]
-fn added(kind: &AddedKey, value: &[u8]) -> Option<Bytes> {
-    use AddedKey as K;
-
-    match kind {
-        K::EarlyRenewals(()) | K::EndedLogins(_) | K::LastBackup(()) | K::Order(_) => None,
-
-        K::Channel(_) | K::ExecutorAbsence(_) | K::ExecutorLevel(_) | K::Load(_) | K::LostExecutor(_)
-        | K::Place(_) | K::PlaceSearch(()) | K::PreemptionSweep(()) | K::QueryNode(_) | K::ServiceClaim(_)
-        | K::TenantNodes(_) | K::TickSettings(()) | K::VersionImage(_) | K::Writer(_) | K::WriterLoss(()) => {
-            Some(Bytes::copy_from_slice(value))
-        }
-    }
 }

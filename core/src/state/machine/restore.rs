@@ -131,7 +131,7 @@ impl State {
             }
 
             let context = ApplyContext { index: entry.index };
-            let applied = naming_panics(entry, || self.apply_proposal(&context, proposal)).released;
+            let applied = naming_panics(entry, || self.apply_proposal(&context, proposal));
             if let Some(why) = missing_value(&applied.reply) {
                 return Err((entry.index, codec::CodecError(why.to_owned())));
             }

@@ -7,7 +7,7 @@ use super::{
     Notes, subtasks,
     tables::{Tables, Txn},
 };
-use crate::{refuse::precondition, state::RecordKey};
+use crate::{refuse::precondition, state::RecordId};
 use quorate_proto::v1 as pb;
 use std::collections::BTreeSet;
 
@@ -101,11 +101,11 @@ pub(crate) fn fill(txn: &mut Txn<'_>) {
     let mut workers = Vec::new();
     for key in txn.touched() {
         match key {
-            RecordKey::Source(name) | RecordKey::Bound(name) | RecordKey::Subtask((name, _)) => {
+            RecordId::Source(name) | RecordId::Bound(name) | RecordId::Subtask((name, _)) => {
                 sources.insert(name);
             }
-            RecordKey::Worker(name) | RecordKey::WorkerBound(name) => workers.push(name),
-            RecordKey::SourceFence => sources.extend(tables.sources.keys()),
+            RecordId::Worker(name) | RecordId::WorkerBound(name) => workers.push(name),
+            RecordId::SourceFence => sources.extend(tables.sources.keys()),
             _ => {}
         }
     }

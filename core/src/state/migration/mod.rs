@@ -21,7 +21,7 @@ pub(crate) use tables::{SubtaskKey, Tables};
 pub(crate) use workers::offline as worker_offline;
 
 use super::{
-    RecordKey,
+    RecordId,
     feature::{Feature, Handled, Outcome, QueryOutcome, Restore, RestoreStep, not_mine},
     rights::{Rights, Verdict},
     shared::View,
@@ -125,8 +125,8 @@ impl Feature for Tables {
         }
     }
 
-    fn check_record(&self, view: &View<'_>, key: &RecordKey) -> Result<(), String> {
-        if let RecordKey::Lease(id) = *key
+    fn check_record(&self, view: &View<'_>, key: &RecordId) -> Result<(), String> {
+        if let RecordId::Lease(id) = *key
             && let Some(Holder::Worker(_)) = view.shared.leases.holder(id)
             && !self.by_lease.contains_key(&id)
             && self.fence.lease != id.0
@@ -150,12 +150,12 @@ fn change(txn: &mut Txn<'_>, request: pb::ClientRequest) -> Outcome {
     txn.view().require_reached(level)?;
     txn.view().require_level(level)?;
 
-    let before = txn.touched().len();
+    let before = txn.touched_count();
     let reply = match request.body {
         Some(Request::ChangeSources(pb::ChangeSourcesRequest { change: Some(change), .. })) => {
             let mut notes = operate(txn, change)?;
             notes.truncate(SOURCE_NOTES);
-            Reply::ChangeSources(pb::ChangeSourcesReply { changed: txn.touched().len() > before, notes })
+            Reply::ChangeSources(pb::ChangeSourcesReply { changed: txn.touched_count() > before, notes })
         }
         Some(Request::RegisterWorker(it)) => Reply::Worker(workers::register(txn, it)?),
         Some(Request::LeaveWorker(it)) => Reply::LeaveWorker(workers::leave(txn, &it)),

@@ -13,7 +13,7 @@ use super::{
 use crate::{
     limits::SOURCE_SUBTASK_BYTES,
     refuse::{exhausted, not_found, precondition},
-    trace::AddedEvent,
+    trace::ClusterEvent,
 };
 use prost::Message as _;
 use quorate_proto::{v1 as pb, v2};
@@ -66,7 +66,7 @@ pub(crate) fn give(txn: &mut Txn<'_>, request: &v2::SkipRequest, heard: Heard<'_
         (true, false) => format!("replaces the transaction at {at}"),
     };
     let note = subtasks::note(&subtask, &what);
-    txn.event(AddedEvent::OrderGiven(Box::new(order)));
+    txn.trace(ClusterEvent::OrderGiven(Box::new(order)));
     Ok(vec![note])
 }
 

@@ -12,7 +12,7 @@ use crate::{
     level::SAFEGUARDS_LEVEL,
     limits::{SOURCE_SUBTASK_BYTES, SOURCE_SUBTASKS, SUBTASKS},
     refuse::{already_exists, exhausted, not_found, precondition},
-    state::RecordKey,
+    state::RecordId,
 };
 use pb::{Stage, StageAction, source_config::Upstream};
 use quorate_proto::v1 as pb;
@@ -306,7 +306,7 @@ pub(crate) fn forget_reports(txn: &mut Txn<'_>, source: &str) {
 pub(crate) fn pin_loads(txn: &mut Txn<'_>) {
     let tables = txn.tables();
     let touched = txn.touched().iter().filter_map(|key| match key {
-        RecordKey::Bound(source) | RecordKey::Subtask((source, _)) => Some(source),
+        RecordId::Bound(source) | RecordId::Subtask((source, _)) => Some(source),
         _ => None,
     });
 

@@ -1,7 +1,7 @@
 //! The keys of records: a kind's name, a slash, and the record's id as text.
 
 use crate::{
-    state::{AddedKey, RecordKey},
+    state::RecordId,
     types::{
         CollectionId, ExecutorId, Index, JobId, LeaseId, NodeId, ParticipantId, PartitionId, Position,
         SegmentId, TaskKey,
@@ -158,7 +158,7 @@ impl Name for (CollectionId, u32) {
     }
 }
 
-/// The only record of an added kind.
+/// The only record of its kind.
 impl Name for () {
     fn length(&self) -> usize {
         0
@@ -203,93 +203,64 @@ pub(crate) trait Keyed {
     type Id;
 
     /// The key of the record with this id.
-    fn key(id: &Self::Id) -> FullKey;
+    fn key(id: &Self::Id) -> RecordId;
 }
 
-/// Names any record.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum FullKey {
-    Released(RecordKey),
-    Added(AddedKey),
-}
-
-impl FullKey {
-    /// The key in the system store.
-    pub(crate) fn bytes(&self) -> Bytes {
-        match self {
-            Self::Released(key) => key.bytes(),
-            Self::Added(key) => key.bytes(),
-        }
-    }
-
-    /// The record that a key of the system store names.
-    pub(crate) fn parse(bytes: &[u8]) -> Option<Self> {
-        RecordKey::parse(bytes).map(Self::Released).or_else(|| AddedKey::parse(bytes).map(Self::Added))
-    }
-}
-
-/// Declares the kinds of records: the released ones of which there are many, by their ids, and of which there is one; and those
-/// that were added since `RecordKey` was closed.
+/// Declares the kinds of records: up to feature level 9, those with many records and those with one; and then
+/// all later kinds. Rules visit touched records in this order.
 macro_rules! kinds {
     (
         many { $($(#[$doc:meta])* $kind:ident($id:ty) = $folder:literal: $record:ty;)* }
         one { $($(#[$one_doc:meta])* $one:ident = $file:literal: $one_record:ty;)* }
-        added { $($(#[$added_doc:meta])* $added:ident($added_id:ty) = $added_folder:literal: $added_record:ty;)* }
+        from_level_10 {
+            $($(#[$later_doc:meta])* $later:ident($later_id:ty) = $later_folder:literal: $later_record:ty;)*
+        }
     ) => {
         /// Names one record.
         #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-        pub enum RecordKey {
+        #[non_exhaustive]
+        pub enum RecordId {
             $($(#[$doc])* $kind($id),)*
             $($(#[$one_doc])* $one,)*
+            $($(#[$later_doc])* $later($later_id),)*
         }
 
-        /// Names one record of feature level 10 or higher.
-        #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-        pub(crate) enum AddedKey {
-            $($(#[$added_doc])* $added($added_id),)*
-        }
-
-        $(impl records::Keyed for $added_record {
-            type Id = $added_id;
-
-            fn key(id: &$added_id) -> records::FullKey {
-                records::FullKey::Added(AddedKey::$added(id.clone()))
-            }
-        })*
-
-        impl AddedKey {
-            fn bytes(&self) -> bytes::Bytes {
-                match self {
-                    $(Self::$added(id) => records::key_of($added_folder, id),)*
-                }
-            }
-
-            fn parse(bytes: &[u8]) -> Option<Self> {
-                let key = match core::str::from_utf8(bytes).ok()?.split_once('/')? {
-                    $(($added_folder, id) => Self::$added(records::Name::parse(id)?),)*
-                    _ => return None,
-                };
-                (key.bytes() == bytes).then_some(key)
+        impl RecordId {
+            /// A few rules ask whether an entry has touched any records, or how many. They count only these
+            /// kinds, and stored logs depend on that.
+            pub(crate) const fn predates_level_10(&self) -> bool {
+                !matches!(self, $(Self::$later(_))|*)
             }
         }
 
+        records::kinds! {
+            @keys
+            { $($kind($id) = $folder: $record;)* $($later($later_id) = $later_folder: $later_record;)* }
+            { $($one = $file: $one_record;)* }
+        }
+    };
+    (
+        @keys
+        { $($kind:ident($id:ty) = $folder:literal: $record:ty;)* }
+        { $($one:ident = $file:literal: $one_record:ty;)* }
+    ) => {
         $(impl records::Keyed for $record {
             type Id = $id;
 
-            fn key(id: &$id) -> records::FullKey {
-                records::FullKey::Released(RecordKey::$kind(id.clone()))
+            fn key(id: &$id) -> RecordId {
+                RecordId::$kind(id.clone())
             }
         })*
 
         $(impl records::Keyed for $one_record {
             type Id = ();
 
-            fn key(_: &()) -> records::FullKey {
-                records::FullKey::Released(RecordKey::$one)
+            fn key(_: &()) -> RecordId {
+                RecordId::$one
             }
         })*
 
-        impl RecordKey {
+        impl RecordId {
             /// The key in the system store.
             pub(crate) fn bytes(&self) -> bytes::Bytes {
                 match self {
@@ -312,22 +283,18 @@ macro_rules! kinds {
 
         impl AllTables {
             /// See [`records::load`].
-            fn load(&mut self, key: &records::FullKey, value: &[u8]) -> Result<(), String> {
-                use records::FullKey::{Added, Released};
+            fn load(&mut self, key: &RecordId, value: &[u8]) -> Result<(), String> {
                 match key {
-                    $(Released(RecordKey::$kind(id)) => records::load::<$record>(self.as_mut(), id, value),)*
-                    $(Released(RecordKey::$one) => records::load::<$one_record>(self.as_mut(), &(), value),)*
-                    $(Added(AddedKey::$added(id)) => records::load::<$added_record>(self.as_mut(), id, value),)*
+                    $(RecordId::$kind(id) => records::load::<$record>(self.as_mut(), id, value),)*
+                    $(RecordId::$one => records::load::<$one_record>(self.as_mut(), &(), value),)*
                 }
             }
 
             /// See [`records::agrees`].
-            fn agree(&self, key: &records::FullKey, value: &[u8]) -> Result<bool, String> {
-                use records::FullKey::{Added, Released};
+            fn agree(&self, key: &RecordId, value: &[u8]) -> Result<bool, String> {
                 match key {
-                    $(Released(RecordKey::$kind(id)) => records::agrees::<$record>(self.as_ref(), id, value),)*
-                    $(Released(RecordKey::$one) => records::agrees::<$one_record>(self.as_ref(), &(), value),)*
-                    $(Added(AddedKey::$added(id)) => records::agrees::<$added_record>(self.as_ref(), id, value),)*
+                    $(RecordId::$kind(id) => records::agrees::<$record>(self.as_ref(), id, value),)*
+                    $(RecordId::$one => records::agrees::<$one_record>(self.as_ref(), &(), value),)*
                 }
             }
         }
@@ -336,7 +303,7 @@ macro_rules! kinds {
 
 pub(crate) use kinds;
 
-impl RecordKey {
+impl RecordId {
     /// The key under which clients read the record.
     #[must_use]
     pub fn public_key(&self) -> Bytes {

@@ -3,17 +3,17 @@
 //!
 //! A record with facts that its released message has no field for is a [`Stored`].
 //!
-//! A new kind of record is a line under `added` in `kinds!` (`state/mod.rs`), and an implementation of [`Record`] in its feature's folder.
+//! A new kind of record is a line at the end of `kinds!` (`state/mod.rs`), and an implementation of [`Record`] in its feature's folder.
 
 mod key;
 mod stored;
 mod tables;
 
-pub(crate) use key::{FullKey, Keyed, Name, key_of, kinds};
+pub(crate) use key::{Keyed, Name, key_of, kinds};
 pub(crate) use stored::{Coded, Facts, Stored};
 pub(crate) use tables::{index, set};
 
-use super::RecordKey;
+use super::RecordId;
 use crate::types::Index;
 use std::collections::BTreeSet;
 
@@ -58,7 +58,7 @@ pub(crate) struct Stamp<'a> {
     /// The feature level.
     pub(crate) level: u32,
     /// The records that the entry has put or deleted so far.
-    pub(crate) touched: &'a BTreeSet<RecordKey>,
+    pub(crate) touched: &'a BTreeSet<RecordId>,
 }
 
 /// Adds a record from a snapshot to its tables.

@@ -338,7 +338,8 @@ fn a_downgrade_waits_for_the_last_tail_and_leaves_nothing_of_level_10() {
     world.internal(Command::SetLevel { level: V2_LEVEL - 1 });
     assert_eq!((world.state.feature_level(), world.state.executor_level(executor)), (V2_LEVEL - 1, None));
     for record in world.state.store(Space::System).iter() {
-        assert!(crate::state::RecordKey::parse(record.key()).is_some(), "{}", record.key().escape_ascii());
+        let id = crate::state::RecordId::parse(record.key()).unwrap();
+        assert!(id.predates_level_10(), "{}", record.key().escape_ascii());
     }
 }
 
@@ -489,7 +490,7 @@ proptest! {
         prop_assert_eq!(pb::Job::decode(&job[..]).unwrap(), twin.job("web"));
         prop_assert_eq!(job == twin.job("web").encode_to_vec(), !has_tail);
 
-        let key = crate::state::RecordKey::JobVersion((id("web"), 1)).bytes();
+        let key = crate::state::RecordId::JobVersion((id("web"), 1)).bytes();
         let [version, released] = [&world, &twin].map(|it| it.record_bytes(str::from_utf8(&key).unwrap()));
         prop_assert_eq!(&pb::JobVersion::decode(&version[..]).unwrap().encode_to_vec(), &released);
         prop_assert_eq!(version == released, !has_tail);

@@ -29,7 +29,7 @@ pub(crate) fn check_dependencies(txn: &mut Txn<'_>, id: &JobId) -> bool {
             Ok((other_id, other)) if is_reached(tables, &other_id, other) => {}
             Ok((_, other)) if !is_terminal(other.state()) => still_awaited.push(name.clone()),
             _ if replaces(tables, job, name) => {}
-            _ if txn.touched().len() >= several_pieces(TENDED_RECORDS) => return false,
+            _ if txn.touched_count() >= several_pieces(TENDED_RECORDS) => return false,
             _ => {
                 job::fail(txn, id, FailCause::Other(format!("it comes after {name}, which will not finish")));
                 return true;

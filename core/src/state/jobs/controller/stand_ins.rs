@@ -3,7 +3,7 @@
 
 use crate::{
     state::{
-        RecordKey,
+        RecordId,
         jobs::{
             facts::Job,
             lifecycle::task,
@@ -87,7 +87,7 @@ pub(crate) fn follow_executors(txn: &mut Txn<'_>) {
     let mut services = Vec::new();
 
     for key in txn.touched() {
-        if let RecordKey::Executor(executor) = key {
+        if let RecordId::Executor(executor) = key {
             let held = jobs.slots.held(*executor).map(|key| &key.job);
             services.extend(
                 held.filter(|id| jobs.job(id).is_some_and(|job| job.specification().starts_first())).cloned(),

@@ -8,7 +8,7 @@ use crate::{
     limits::{COVERED_EXECUTORS, ENTRY_PLACEMENTS, JOB_TASKS, SYSTEM_JOBS},
     refuse::exhausted,
     state::{
-        RecordKey,
+        RecordId,
         jobs::{
             facts::{Job, Specification, Task},
             lifecycle::{job, progress::edit, task},
@@ -71,7 +71,7 @@ pub(crate) fn cover_in_turn(txn: &mut Txn<'_>, id: &JobId) -> bool {
     }
 
     let written =
-        txn.touched().iter().filter(|key| matches!(key, RecordKey::Task(it) if jobs.is_system(&it.job)));
+        txn.touched().iter().filter(|key| matches!(key, RecordId::Task(it) if jobs.is_system(&it.job)));
     written.count() < ENTRY_PLACEMENTS && cover_further(txn, id)
 }
 
@@ -137,13 +137,13 @@ pub(crate) fn delete_unwanted(txn: &mut Txn<'_>, id: &JobId) {
     }
 
     let (first, last) = keys_of(id).into_inner();
-    let changed = txn.touched().range(RecordKey::Task(first)..=RecordKey::Task(last));
+    let changed = txn.touched().range(RecordId::Task(first)..=RecordId::Task(last));
     let mut unwanted = BTreeSet::from_iter(changed.filter_map(|key| match key {
-        RecordKey::Task(key) => Some(key.clone()),
+        RecordId::Task(key) => Some(key.clone()),
         _ => None,
     }));
     unwanted.extend(changed_executors(txn).filter_map(|executor| system_task(id, executor)));
-    if txn.touched().iter().any(|key| matches!(key, RecordKey::JobVersion((job, _)) if job == id)) {
+    if txn.touched().iter().any(|key| matches!(key, RecordId::JobVersion((job, _)) if job == id)) {
         unwanted.extend(tables.jobs.tasks(id, 0).map(|(key, _)| key.clone()));
     }
 
@@ -201,7 +201,7 @@ fn wants_task(demand: &Demand, host: &Host) -> bool {
 
 fn changed_executors(txn: &Txn<'_>) -> impl Iterator<Item = ExecutorId> {
     txn.touched().iter().filter_map(|key| match key {
-        RecordKey::Executor(id) => Some(*id),
+        RecordId::Executor(id) => Some(*id),
         _ => None,
     })
 }

@@ -6,7 +6,7 @@ use crate::{
     limits::ASIDE_MS,
     mark::{self, CoverageMark},
     state::jobs::tables::Txn,
-    trace::TraceEvent,
+    trace::ClusterEvent,
     types::ExecutorId,
 };
 use quorate_proto::v1 as pb;
@@ -28,7 +28,7 @@ pub(crate) fn set_aside(txn: &mut Txn<'_>, id: ExecutorId, message: &str) {
     };
 
     txn.put(&id, executor);
-    txn.trace(TraceEvent::ExecutorAside { executor: id, for_ms, message: message.to_owned() });
+    txn.trace(ClusterEvent::ExecutorAside { executor: id, for_ms, message: message.to_owned() });
 }
 
 /// Sets an executor aside that has not failed to start a task, but would not hear of one.

@@ -19,7 +19,7 @@ use crate::{
         },
         tables::Txn,
     },
-    trace::TraceEvent,
+    trace::ClusterEvent,
     types::{AttemptId, ClusterTime, ExecutorId, TaskKey},
 };
 use pb::{AttemptEnd, JobState, TaskState};
@@ -36,7 +36,7 @@ pub(crate) fn online(txn: &mut Txn<'_>, key: &TaskKey) {
     task.online_since_ms = txn.time.0.max(1);
     task.starts = task.starts.saturating_add(1);
     let executor = ExecutorId(task.executor);
-    txn.trace(TraceEvent::TaskOnline { attempt: task::attempt(key, &task) });
+    txn.trace(ClusterEvent::TaskOnline { attempt: task::attempt(key, &task) });
     txn.put(key, task);
 
     aside::starts_again(txn, executor);
@@ -101,8 +101,8 @@ fn end_attempt(txn: &mut Txn<'_>, key: &TaskKey, mut task: Task, ending: Ending,
     record_follow_up(txn, key, &mut task, follow_up);
 
     txn.trace(match follow_up {
-        FollowUp::FailOver => TraceEvent::TaskMoved { attempt, executor },
-        _ => TraceEvent::TaskEnded { attempt, finished: task.state() == TaskState::Finished },
+        FollowUp::FailOver => ClusterEvent::TaskMoved { attempt, executor },
+        _ => ClusterEvent::TaskEnded { attempt, finished: task.state() == TaskState::Finished },
     });
     if matches!(follow_up, FollowUp::DoneAndSetAside | FollowUp::MoveAndSetAside) {
         aside::set_aside(txn, executor, &task.last_message);

@@ -10,7 +10,7 @@ use crate::{
     mark::{self, CoverageMark},
     refuse::precondition,
     state::{
-        RecordKey,
+        RecordId,
         jobs::{
             states::executor::Event,
             tables::{Txn, executors::without_operators, machine::Machine},
@@ -118,9 +118,8 @@ pub(crate) fn remove_at_once(txn: &mut Txn<'_>, id: ExecutorId) -> Result<(), pb
 /// whatever the cluster may have given up on already, and their leases expire.
 pub(crate) fn remove_empty(txn: &mut Txn<'_>) {
     let tables = txn.tables();
-    let changed = |key: &RecordKey| {
-        matches!(key, RecordKey::Task(_) | RecordKey::Executor(_) | RecordKey::Reservation(_))
-    };
+    let changed =
+        |key: &RecordId| matches!(key, RecordId::Task(_) | RecordId::Executor(_) | RecordId::Reservation(_));
     if tables.fleet.leaving.is_empty() || !txn.touched().iter().any(changed) {
         return;
     }

@@ -30,7 +30,7 @@ use crate::{
         feature::Outcome,
         jobs::{facts::Task, placement::room},
     },
-    trace::TraceEvent,
+    trace::ClusterEvent,
     types::{ExecutorId, Incarnation, LeaseId},
 };
 use pb::{client_reply::Body, lease::Holder};
@@ -105,7 +105,7 @@ pub(crate) fn register(
 
     txn.put(&id, executor);
     aside::close_predecessors(txn, id);
-    txn.trace(TraceEvent::ExecutorRegistered { executor: id });
+    txn.trace(ClusterEvent::ExecutorRegistered { executor: id });
     Ok(Body::RegisterExecutor(pb::RegisterExecutorReply { executor: id.0, ttl_ms, grace_ms }))
 }
 
@@ -191,7 +191,7 @@ fn fail_over(txn: &mut Txn<'_>, id: ExecutorId, ending: Ending) {
     drain::remember_drain(txn, id);
     levels::forget(txn, id);
     txn.delete::<pb::Executor>(&id);
-    txn.trace(TraceEvent::ExecutorGone { executor: id, lost });
+    txn.trace(ClusterEvent::ExecutorGone { executor: id, lost });
 }
 
 /// The refusal of a downgrade to `level`, if masters of that level would give a dedicated executor the jobs of all projects.

@@ -21,7 +21,7 @@ use crate::{
             tables::{Tables, Txn},
         },
     },
-    trace::TraceEvent,
+    trace::ClusterEvent,
     types::{ClusterTime, Index, JobId, TaskKey},
 };
 use pb::{JobState, client_reply::Body};
@@ -113,7 +113,7 @@ pub(crate) fn create(
     for number in 0..count {
         task::create(txn, &TaskKey { job: id.clone(), number });
     }
-    txn.trace(TraceEvent::JobSubmitted { job: id.clone() });
+    txn.trace(ClusterEvent::JobSubmitted { job: id.clone() });
 }
 
 /// The steps that are created with a job. A schedule has none itself: its runs have them.
@@ -304,7 +304,7 @@ fn end(txn: &mut Txn<'_>, id: &JobId, next: NextState, cause: Option<FailCause>)
     }
 
     notify_relatives(txn, id);
-    txn.trace(TraceEvent::JobEnded { job: id.clone(), state });
+    txn.trace(ClusterEvent::JobEnded { job: id.clone(), state });
 }
 
 /// Tells the parent and the dependents of a job that it has ended.

@@ -4,7 +4,7 @@ use super::versions;
 use crate::{
     level::EXTENDED_LEVEL,
     limits::CHOSEN_PORTS,
-    state::{RecordKey, jobs::tables::Txn},
+    state::{RecordId, jobs::tables::Txn},
     types::{ExecutorId, TaskKey},
 };
 use quorate_proto::v1 as pb;
@@ -64,7 +64,7 @@ pub(crate) fn release_ended(txn: &mut Txn<'_>) {
     }
 
     let tasks = txn.touched().iter().filter_map(|key| match key {
-        RecordKey::Task(key) if all.contains_key(key) => Some(key.clone()),
+        RecordId::Task(key) if all.contains_key(key) => Some(key.clone()),
         _ => None,
     });
     Vec::from_iter(tasks).iter().for_each(|key| release(txn, key));

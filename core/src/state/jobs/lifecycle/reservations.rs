@@ -10,7 +10,7 @@ use crate::{
     level::SAFEGUARDS_LEVEL,
     limits::{EXPIRIES, piece},
     state::{
-        RecordKey,
+        RecordId,
         jobs::{
             facts::{Kill, ReservationKind, Start, Task},
             states::{is_closed, may_run},
@@ -149,9 +149,9 @@ pub(crate) fn release_useless(txn: &mut Txn<'_>) {
     let mut affected = BTreeSet::new();
     for changed in txn.touched() {
         match changed {
-            RecordKey::Executor(id) => affected.extend(table.on(*id).map(|(key, _)| key)),
-            RecordKey::Job(id) => affected.extend(table.all.range(keys_of(id)).map(|(key, _)| key)),
-            RecordKey::Task(key) => _ = affected.insert(key),
+            RecordId::Executor(id) => affected.extend(table.on(*id).map(|(key, _)| key)),
+            RecordId::Job(id) => affected.extend(table.all.range(keys_of(id)).map(|(key, _)| key)),
+            RecordId::Task(key) => _ = affected.insert(key),
             _ => {}
         }
     }

@@ -2,7 +2,7 @@
 
 use crate::{
     state::{
-        RecordKey,
+        RecordId,
         jobs::tables::{Txn, resources::By},
     },
     types::{Index, JobId},
@@ -30,7 +30,7 @@ pub(crate) fn lose_with_attempts(txn: &mut Txn<'_>) {
     let tables = txn.tables();
     let ended =
         txn.touched().iter().take_while(|_| !tables.resources.all.is_empty()).filter_map(|key| match key {
-            RecordKey::Task(key) if tables.jobs.task(key).is_none_or(|task| task.executor == 0) => {
+            RecordId::Task(key) if tables.jobs.task(key).is_none_or(|task| task.executor == 0) => {
                 Some(By::Creator(key.job.to_string()))
             }
             _ => None,
@@ -46,7 +46,7 @@ pub(crate) fn lose_with_attempts(txn: &mut Txn<'_>) {
 pub(crate) fn lose_with_executors(txn: &mut Txn<'_>) {
     let tables = txn.tables();
     let gone = txn.touched().iter().filter_map(|key| match key {
-        RecordKey::Executor(id) if tables.fleet.get(*id).is_none() => Some(By::Executor(id.0)),
+        RecordId::Executor(id) if tables.fleet.get(*id).is_none() => Some(By::Executor(id.0)),
         _ => None,
     });
     let lost = gone.flat_map(|by| tables.resources.by(by));

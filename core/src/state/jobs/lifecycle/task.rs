@@ -12,7 +12,7 @@ use crate::{
         },
         tables::{Txn, history},
     },
-    trace::TraceEvent,
+    trace::ClusterEvent,
     types::{AttemptId, ClusterTime, Epoch, ExecutorId, TaskKey},
 };
 use pb::AttemptEnd;
@@ -68,7 +68,7 @@ pub(crate) fn assign(txn: &mut Txn<'_>, key: &TaskKey, executor: ExecutorId, bec
     task.online_since_ms = 0;
 
     history::placed(txn.tables(), &txn.stamp(), &mut task, because);
-    txn.trace(TraceEvent::TaskPlaced { attempt: attempt(key, &task), executor });
+    txn.trace(ClusterEvent::TaskPlaced { attempt: attempt(key, &task), executor });
     txn.put(key, task);
     ports::assign(txn, key);
 }
@@ -87,7 +87,7 @@ pub(crate) fn cancel(txn: &mut Txn<'_>, key: &TaskKey) {
         let is_overdue = job.is_some_and(|job| (1..=txn.time.0).contains(&job.cancel_deadline_ms));
         reservations::keep_while_ending(txn, key, &task, is_overdue);
 
-        txn.trace(TraceEvent::TaskEnded { attempt: attempt(key, &task), finished: false });
+        txn.trace(ClusterEvent::TaskEnded { attempt: attempt(key, &task), finished: false });
         release(&mut task, End { end: AttemptEnd::Stopped, code: 0, message: "its job ended".to_owned() });
     }
 

@@ -5,7 +5,7 @@ use crate::{
     level::V2_LEVEL,
     limits::{ENTRY_PLACEMENTS, PLACEMENT_TIES},
     state::{
-        RecordKey,
+        RecordId,
         jobs::{
             states::{is_held, is_job_master, own_executor, system_task},
             tables::{Txn, demand::Demand, queue, scheduler::Table},
@@ -112,14 +112,14 @@ fn changes(txn: &Txn<'_>) -> Changes {
 
     for key in txn.touched() {
         match key {
-            RecordKey::Executor(id) => _ = freed.insert(*id),
-            RecordKey::Project(_) => *all = true,
-            RecordKey::Ports(_) => *has_freed_ports = true,
-            RecordKey::Reservation(key) => {
+            RecordId::Executor(id) => _ = freed.insert(*id),
+            RecordId::Project(_) => *all = true,
+            RecordId::Ports(_) => *has_freed_ports = true,
+            RecordId::Reservation(key) => {
                 *all |= jobs.reservations.get(key).is_none_or(pb::Reservation::is_claim);
             }
-            RecordKey::Job(id) => queues.extend(jobs.demand(id).cloned()),
-            RecordKey::Task(key) => match jobs.task(key) {
+            RecordId::Job(id) => queues.extend(jobs.demand(id).cloned()),
+            RecordId::Task(key) => match jobs.task(key) {
                 None => *all = true,
                 Some(task) if is_held(task.state()) => {}
                 Some(task) => {

@@ -6,7 +6,7 @@
 use crate::{
     offer::SLOTS,
     state::{
-        RecordKey,
+        RecordId,
         jobs::{
             compat::ROOM_WAS_MADE,
             facts::ReservationKind,
@@ -126,15 +126,15 @@ fn affected(txn: &Txn<'_>) -> Vec<TaskKey> {
 
     // A deleted record does not say on which executor it took room: that is `None`, and stands for all.
     let executors = BTreeSet::from_iter(txn.touched().iter().filter_map(|key| match key {
-        RecordKey::Executor(id) => Some(Some(id.0)),
-        RecordKey::Task(key) => Some(jobs.task(key).map(|task| task.last_executor)),
-        RecordKey::Reservation(key) => Some(jobs.reservations.get(key).map(|it| it.executor)),
+        RecordId::Executor(id) => Some(Some(id.0)),
+        RecordId::Task(key) => Some(jobs.task(key).map(|task| task.last_executor)),
+        RecordId::Reservation(key) => Some(jobs.reservations.get(key).map(|it| it.executor)),
         _ => None,
     }));
     let is_affected = |key: &&TaskKey| {
         executors.contains(&None)
             || executors.contains(&jobs.reservations.get(key).map(|it| it.executor))
-            || txn.touched().contains(&RecordKey::Job(key.job.clone()))
+            || txn.touched().contains(&RecordId::Job(key.job.clone()))
     };
     jobs.reservations.claims.iter().filter(is_affected).cloned().collect()
 }

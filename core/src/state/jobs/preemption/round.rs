@@ -12,7 +12,7 @@ use crate::{
     },
     mark::{self, CoverageMark},
     state::{
-        RecordKey,
+        RecordId,
         jobs::{
             facts::StopCause,
             lifecycle::{reservations, task},
@@ -22,7 +22,7 @@ use crate::{
         },
         records::Delta,
     },
-    trace::TraceEvent,
+    trace::ClusterEvent,
     types::{ExecutorId, JobId, TaskKey},
 };
 use core::cmp::Reverse;
@@ -38,7 +38,7 @@ const SKIPPED_IN_A_STEP: u32 = 32;
 /// Plans a round if this entry has changed anything, and a waiting task outranks some job. A round that finds nothing to do changes
 /// only its own record, so an idle cluster writes no entries.
 pub(crate) fn plan(txn: &mut Txn<'_>) {
-    let has_changed = txn.touched().iter().any(|key| *key != RecordKey::Preemption);
+    let has_changed = txn.touched().iter().any(|key| key.predates_level_10() && *key != RecordId::Preemption);
     if has_changed {
         sweep::extend(txn);
     }
@@ -316,7 +316,7 @@ fn preempt(txn: &mut Txn<'_>, key: &TaskKey, executor: ExecutorId, victims: Vec<
         } else {
             reservations::release(txn, &victim.key);
         }
-        txn.trace(TraceEvent::TaskPreempted { task: victim.key, by: key.clone() });
+        txn.trace(ClusterEvent::TaskPreempted { task: victim.key, by: key.clone() });
     }
 
     claims::open(txn, key, executor);

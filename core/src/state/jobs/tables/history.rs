@@ -5,7 +5,7 @@ use crate::{
     level::JOBS_LEVEL,
     limits::{EVENT_BYTES, JOB_EVENTS, TASK_ATTEMPTS},
     state::{
-        RecordKey,
+        RecordId,
         jobs::states::{end_description, shortened},
         records::Stamp,
     },
@@ -69,7 +69,7 @@ pub(crate) fn of_task(tables: &Tables, stamp: &Stamp<'_>, key: &TaskKey, task: &
         let is_drained = tables.fleet.get(ExecutorId(old.executor)).is_some_and(|it| it.drain != 0);
         // An attempt that ended before it was reported online passes through `Online` in the entry that ends it. When it
         // really came online is not known.
-        if stamp.touched.contains(&RecordKey::Task(key.clone())) && attempt.online_wall_ms == stamp.wall_ms {
+        if stamp.touched.contains(&RecordId::Task(key.clone())) && attempt.online_wall_ms == stamp.wall_ms {
             attempt.online_wall_ms = 0;
         }
 

@@ -16,7 +16,7 @@ pub(crate) mod scheduler;
 pub(crate) mod service_claims;
 
 use crate::{
-    state::{RecordKey, boxed::BoxedMap, txn::ApplyTxn},
+    state::{RecordId, boxed::BoxedMap, txn::ApplyTxn},
     types::{ExecutorId, JobId},
 };
 use quorate_proto::v1 as pb;
@@ -50,28 +50,28 @@ pub(crate) type Txn<'a> = ApplyTxn<'a, &'a mut Tables>;
 impl Txn<'_> {
     /// Has a job reconciled before this entry ends, because something that it depends on has changed.
     pub(crate) fn mark_dirty(&mut self, id: JobId) {
-        self.dirty_mut().insert(RecordKey::Job(id));
+        self.dirty_mut().insert(RecordId::Job(id));
     }
 
     /// Whether a job is still to be reconciled in this entry.
     pub(crate) fn is_dirty(&self, id: &JobId) -> bool {
-        self.dirty().contains(&RecordKey::Job(id.clone()))
+        self.dirty().contains(&RecordId::Job(id.clone()))
     }
 
     /// Notes that an executor has more room, although none of its released records has changed.
     pub(crate) fn mark_freed(&mut self, id: ExecutorId) {
-        self.dirty_mut().insert(RecordKey::Executor(id));
+        self.dirty_mut().insert(RecordId::Executor(id));
     }
 
     /// The executors of [`mark_freed`](Self::mark_freed).
     pub(crate) fn freed(&self) -> impl Iterator<Item = ExecutorId> {
-        self.dirty().iter().filter_map(|key| if let RecordKey::Executor(id) = key { Some(*id) } else { None })
+        self.dirty().iter().filter_map(|key| if let RecordId::Executor(id) = key { Some(*id) } else { None })
     }
 
     /// Takes the dirty job with the lowest id.
     pub(crate) fn next_dirty(&mut self) -> Option<JobId> {
-        match self.dirty_mut().extract_if(.., |key| matches!(key, RecordKey::Job(_))).next() {
-            Some(RecordKey::Job(id)) => Some(id),
+        match self.dirty_mut().extract_if(.., |key| matches!(key, RecordId::Job(_))).next() {
+            Some(RecordId::Job(id)) => Some(id),
             _ => None,
         }
     }

@@ -2,6 +2,7 @@
 //! and its children.
 
 pub(crate) mod graph;
+mod released;
 mod source;
 
 use graph::{Graph, Nodes};

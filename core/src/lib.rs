@@ -20,14 +20,14 @@
 //! give the same outputs, so production runs exactly the code that the simulator has tested. An [`agent::Agent`] is the
 //! executor's side, under the same contract.
 //!
-//! **The single-mutation rule.** [`Node::step_full`] is the only mutation. After each step, drain [`Node::poll_full`] until it
-//! returns `None`. Then [`Node::next_deadline`] says when the node must be stepped even if no event arrives. A driver with
-//! several inputs at hand may pass all but the last to [`Node::feed_full`], the first half of a step: their outputs are then
-//! batched.
+//! **The single-mutation rule.** [`Node::process`] is the only mutation. After each step, drain
+//! [`Node::next_output`] until it returns `None`. Then [`Node::next_deadline`] says when the node must be
+//! stepped even if no event arrives. A driver with several inputs at hand may pass all but the last to
+//! [`Node::process_batched`], the first half of a step: their outputs are then batched.
 //!
-//! **Nothing fails.** `step_full` and `poll_full` never fail, block or panic, whatever comes in. A client's request over a limit
-//! is answered `RESOURCE_EXHAUSTED`. Messages between peers may be lost at any time; the driver must deliver every finished
-//! write and every deadline.
+//! **Nothing fails.** `process` and `next_output` never fail, block or panic, whatever comes in. A client's
+//! request over a limit is answered `RESOURCE_EXHAUSTED`. Messages between peers may be lost at any time; the
+//! driver must deliver every finished write and every deadline.
 //!
 //! **Durability is a message.** The driver makes each [`Output::Write`] durable, in the order of the write ids, and then
 //! reports [`Input::WriteDone`]; one id acknowledges all writes before it as well. The node holds back every promise that must
@@ -40,12 +40,12 @@
 //!
 //! # A driver
 //!
-//! [`Input`] and [`Output`] are closed; [`FullInput`] and [`FullOutput`] hold them, and can grow. A driver that knows only the first
-//! two uses [`Node::new`], [`Node::step`] and [`Node::poll_output`], and keeps its cluster at feature level 9. A new driver sets
-//! [`Config::level`] to the newest level whose outputs it carries out, and goes this way:
+//! A driver passes [`NodeInput`]s to the node, and executes its [`NodeOutput`]s. Both enums can grow, and
+//! their variants `Released` hold the [`Input`]s and [`Output`]s that every driver knows. Set
+//! [`Config::level`] to the newest feature level whose outputs the driver can execute.
 //!
 //! ```
-//! use quorate_core::{Config, FullOutput, Input, Node, Output, types::{Now, Time, WriteId}};
+//! use quorate_core::{Config, Input, Node, NodeOutput, Output, types::{Now, Time, WriteId}};
 //! # use quorate_core::{contract::{FlowControl, LeaseTimes, LogBytes, MemberAddress, Recovered, Timing}, types::{ClusterId, NodeId, StorageId}};
 //! # let config = Config {
 //! #     cluster: ClusterId(7), node: NodeId(1), storage: StorageId(3),
@@ -55,17 +55,17 @@
 //! # };
 //! config.validate()?;
 //! let mut now = Now { time: Time(0), wall_ms: 0 };
-//! let mut node = Node::full(config, Recovered::default(), 42, now, None);
+//! let mut node = Node::start(config, Recovered::default(), 42, now, None);
 //! let mut written: Option<WriteId> = None;
 //! for _ in 0..20 {
 //!     // 1. Carry out everything that the last step asked for.
-//!     while let Some(output) = node.poll_full() {
+//!     while let Some(output) = node.next_output() {
 //!         match output {
-//!             FullOutput::Released(Output::Write(write)) => written = Some(write.io), // append, sync
-//!             FullOutput::Released(Output::Stop(reason)) => return Err(reason.into()),
-//!             FullOutput::Released(_) => {} // send it, reply it, call it
-//!             FullOutput::Send { .. } | FullOutput::Reply { .. } | FullOutput::PreDispatch { .. } => {} // the same
-//!             FullOutput::Event(_) => {} // log it
+//!             NodeOutput::Released(Output::Write(write)) => written = Some(write.io), // append, sync
+//!             NodeOutput::Released(Output::Stop(reason)) => return Err(reason.into()),
+//!             NodeOutput::Released(_) => {} // send it, reply it, call it
+//!             NodeOutput::Send { .. } | NodeOutput::Reply { .. } | NodeOutput::PreDispatch { .. } => {} // the same
+//!             NodeOutput::Event(_) => {} // log it
 //!             unknown => return Err(format!("this driver cannot carry out {unknown:?}").into()),
 //!         }
 //!     }
@@ -79,21 +79,26 @@
 //!         }
 //!     };
 //!     // 3. The one mutation.
-//!     node.step_full(now, input.into());
+//!     node.process(now, input.into());
 //! }
 //! assert_eq!(node.raft().leader(), Some(NodeId(1)));
 //! assert_eq!(node.state().feature_level(), quorate_core::level::V2_LEVEL);
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
+//! To replay a log without a node, decode each entry into a [`command::LogProposal`] with
+//! [`codec::decode_proposal`], and pass it to [`state::State::apply_proposal`]. The proposal holds a
+//! [`command::LogCommand`], and the outcome lists [`state::RecordId`]s and [`trace::ClusterEvent`]s.
+//!
 //! # The modules
 //!
-//! [`raft`] is consensus over opaque bytes and knows no command. [`state`] is the replicated state machine; only
-//! [`state::State::apply`] changes it. [`lead`] is what only a leader does, and forgets when it is deposed. [`identity`] keeps
-//! a data directory that has lost data from voting. [`node`] puts these together: it decides who answers a request, when a
-//! snapshot is written, and how much of the log is kept. [`agent`] is the executor's side, [`ticker`] and [`routes`] that of a
-//! vector database's processes. [`tape`] records the inputs of a node, and replays them. [`watch`] turns the history of keys
-//! into the events of etcd's watches. [`election`] stands alone: leadership for other programs, on any etcd.
+//! [`raft`] is consensus over opaque bytes and knows no command. [`state`] is the replicated state machine;
+//! only [`state::State::apply_proposal`] changes it. [`lead`] is what only a leader does, and forgets when it
+//! is deposed. [`identity`] keeps a data directory that has lost data from voting. [`node`] puts these
+//! together: it decides who answers a request, when a snapshot is written, and how much of the log is kept.
+//! [`agent`] is the executor's side, [`ticker`] and [`routes`] that of a vector database's processes.
+//! [`tape`] records the inputs of a node, and replays them. [`watch`] turns the history of keys into the
+//! events of etcd's watches. [`election`] stands alone: leadership for other programs, on any etcd.
 //!
 //! [`raft`] and [`election`] are crates of their own, and the modules that they share with this one are in `quorate-base`. So each
 //! can be built and tested without the rest.

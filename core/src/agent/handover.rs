@@ -71,8 +71,8 @@ impl Agent {
         Some(handover.encode_to_vec())
     }
 
-    /// Like [`start`](Self::start), under the registration of an executor, with a whole lease and no attempt. It stands for that
-    /// executor in a simulation. In the real cluster, both would run the tasks.
+    /// Like [`start`](Self::start), under the registration of an executor, with a whole lease and no attempt.
+    /// It stands for that executor in a simulation. In the real cluster, both would run the tasks.
     #[must_use]
     pub fn in_place_of(executor: &pb::Executor, config: AgentConfig, seed: u64, now: Now) -> Self {
         let handover = Handover {
@@ -85,7 +85,8 @@ impl Agent {
         Self::resume(config, seed, now, &handover.encode_to_vec()).expect("a program reads its own handover")
     }
 
-    /// Like [`start`](Self::start), after [`hand_over`](Self::hand_over) on the same clock. The settings that were registered must be the same.
+    /// Like [`start`](Self::start), after [`hand_over`](Self::hand_over) on the same clock. The settings that
+    /// were registered must be the same.
     ///
     /// # Errors
     /// The bytes are not understood.

@@ -52,7 +52,8 @@ impl From<AgentInput> for ExecutorInput {
 pub enum ExecutorOutput {
     /// An output that every driver knows. An attempt is started so, unless its job has a tail.
     Released(AgentOutput),
-    /// Like [`AgentOutput::Request`]. An answer that has a tail must come back with it, in [`ExecutorInput::Reply`].
+    /// Like [`AgentOutput::Request`]. An answer that has a tail must come back with it, in
+    /// [`ExecutorInput::Reply`].
     #[non_exhaustive]
     Request {
         /// Comes back with the reply.

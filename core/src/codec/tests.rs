@@ -282,7 +282,8 @@ fn an_oversized_entry_and_an_invalid_job_id_are_refused() {
     assert_eq!(decode(&changed.into()).unwrap_err().0, "job id \"/\": it is none");
 }
 
-/// Each added command, without and with its optional parts.
+/// Each command from feature level 10 on, without and with its optional parts. Wrap the example for a new
+/// row of the table in [`AddedCommand::Other`].
 fn all_added() -> Vec<FullProposal> {
     let mut absent = v2::Selector::default();
     absent.label = "l".into();

@@ -10,7 +10,7 @@
 //! | level | The feature level that introduced the command. |
 //! | sender | Who sends the command: see [`Sender`]. |
 //! | `grows` | The command makes the state larger, so it is refused while a master lacks disk space. |
-//! | `reads_values` | The outcome may depend on the values of keys, which may have to be read from files. |
+//! | `reads_values` | The outcome may depend on values in files. `cold_versions` in `state/keys` lists them. |
 //!
 //! The last four columns are expressions that can use the fields. Add new rows at the end, and never change
 //! the tag or the fields of a row.
@@ -255,7 +255,8 @@ macro_rules! with_commands {
             /// A `quorate.v2` request that changes the catalog, with the leader's timestamp.
             CatalogV2 { request: Box<v2::AddedRequest> as message, at: Timestamp as plain }
                 => 288, (Catalog, V2_LEVEL, Sender::client(request.id_field().is_some()),
-                    grows: matches!(request.body, Some(v2::added_request::Body::Load(_))), reads_values: false);
+                    grows: matches!(request.body, Some(v2::added_request::Body::Load(_))),
+                    reads_values: false);
 
             /// Publishes the lowest ticks of all proxies and of all writers (0 if there is no writer).
             PublishTicks { proxies: u64 as plain, writers: u64 as plain }

@@ -23,8 +23,8 @@ impl Node {
         Ok(Some(Request::V1(translated)))
     }
 
-    /// Whether a request stays one of `quorate.v2` here. A follower leaves that to a leader that can tell, because its own state
-    /// may be behind.
+    /// Whether a request stays one of `quorate.v2` here. A follower leaves that to a leader that can tell,
+    /// because its own state may be behind.
     fn takes_v2(&self, is_change: bool) -> Result<bool, pb::Refusal> {
         if self.config.level < V2_LEVEL {
             return Ok(false);
@@ -37,7 +37,8 @@ impl Node {
                 Ok(!is_change || !knows_level || self.write_level() >= V2_LEVEL)
             }
             Some(leader) if self.peers.level(leader).is_some() => Ok(self.shares_v2_with(leader)),
-            // A leader of level 10 would answer the request of `quorate.v1` without a worker's orders, or refuse to drop a tail.
+            // A leader of level 10 would answer the request of `quorate.v1` without a worker's orders, or
+            // refuse to drop a tail.
             Some(_) => Err(self.unavailable("this node does not lead, and has not heard from the leader")),
             // Nobody takes the request, in either package.
             None => Ok(true),

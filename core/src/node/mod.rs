@@ -1,13 +1,13 @@
 //! One master: puts the modules below together, and decides what none of them can decide alone.
 //!
-//! [`peers`] receives messages. [`requests`] decides who answers a request, and whether a heartbeat is acknowledged. [`apply`]
-//! applies committed entries. [`snapshots`] decides when a snapshot is written and how much of the log is kept behind it.
-//! [`members`] follows changes of the membership. [`disk_space`] refuses requests for which the cluster lacks disk space.
-//! [`level`] determines the feature level of what is written. [`waiting`] holds the requests that are not answered yet.
-//! [`values`], [`cold`] and [`fetch`] keep the node from waiting for values that are in files. [`follower_reads`] lets a follower answer
-//! linearizable reads of keys. [`fallback`] translates `quorate.v2` requests for older clusters.
-//! [`forwarding`] sends requests on to the leader, and [`responses`] sends the answers. [`leading`] has what
-//! a leader does without being asked.
+//! `peers` receives messages. `requests` decides who answers a request, and whether a heartbeat is
+//! acknowledged. `apply` applies committed entries. `snapshots` decides when a snapshot is written and how
+//! much of the log is kept behind it. `members` follows changes of the membership. `disk_space` refuses
+//! requests for which the cluster lacks disk space. `level` determines the feature level of what is written.
+//! `waiting` holds the requests that are not answered yet. `values`, `cold` and `fetch` keep the node from
+//! waiting for values that are in files. `follower_reads` lets a follower answer linearizable reads of keys.
+//! `fallback` translates `quorate.v2` requests for older clusters. `forwarding` sends requests on to the
+//! leader, and `responses` sends the answers. `leading` has what a leader does without being asked.
 
 mod apply;
 mod books;
@@ -231,9 +231,9 @@ impl Node {
         self.end_step();
     }
 
-    /// The first half of [`process`](Self::process): takes an input that is followed by others at once, and applies what it has
-    /// committed. A batch must end with a step, which does the rest for all inputs together: their entries leave in one message
-    /// to each peer, and in one write.
+    /// The first half of [`process`](Self::process): takes an input that is followed by others at once, and
+    /// applies what it has committed. A batch must end with a step, which does the rest for all inputs
+    /// together: their entries leave in one message to each peer, and in one write.
     pub fn process_batched(&mut self, now: Now, input: NodeInput) {
         self.feed_with(now, |node| node.take(input));
     }

@@ -41,8 +41,8 @@ impl News {
         self.known.0 < index.0
     }
 
-    /// How many of the state's events (the [repeated ones](crate::trace::ClusterEvent::is_repeated_at_start)) were
-    /// old. All of them came before the first new one.
+    /// How many of the state's events (the [repeated ones](crate::trace::ClusterEvent::is_repeated_at_start))
+    /// were old. All of them came before the first new one.
     #[must_use]
     pub const fn old(&self) -> u64 {
         self.old

@@ -22,8 +22,8 @@ use std::collections::BTreeMap;
 pub(super) struct Peers {
     /// Peers that refuse this node's messages, and their reasons.
     refusals: BTreeMap<NodeId, String>,
-    /// The newest feature level that each peer's program supports, as it said since this node started or last lost the
-    /// connection.
+    /// The newest feature level that each peer's program supports, as it said since this node started or last
+    /// lost the connection.
     levels: BTreeMap<NodeId, u32>,
     /// When the next round of handshakes is due.
     hello_at: Time,

@@ -38,7 +38,8 @@ impl Node {
                 answer.reply = Some(v2::FullReply::new(reply, *tail));
                 self.send_v2(node, v2::envelope::Body::ForwardReply(answer));
             }
-            // Below this level, a tail has only the progress of subtasks, which the reply says in words as well.
+            // Below this level, a tail has only the progress of subtasks, which the reply says in words as
+            // well.
             Requester::Peer { .. } if self.state.feature_level() < V2_LEVEL && tail.catalog.is_none() => {
                 self.answer(requester, reply);
             }

@@ -26,8 +26,8 @@ pub(super) struct Snapshots {
     unsaved_bytes: u64,
     /// The approximate size of the last snapshot, in bytes.
     saved_bytes: u64,
-    /// The log is compacted up to this entry as soon as the entry is durable, even if followers still lack part of the log. A
-    /// snapshot covers the entry.
+    /// The log is compacted up to this entry as soon as the entry is durable, even if followers still lack
+    /// part of the log. A snapshot covers the entry.
     compact_through: Index,
     /// A snapshot was saved: the entries before it that all followers hold can be removed.
     trims: bool,
@@ -244,7 +244,8 @@ impl Node {
         log.held_behind(self.snapshots.saved_bytes).max(by_size)
     }
 
-    /// After the level was lowered, entries of the higher level are removed from the log as soon as a snapshot covers them.
+    /// After the level was lowered, entries of the higher level are removed from the log as soon as a
+    /// snapshot covers them.
     pub(super) fn leave_higher_level(&mut self) {
         let lowered_at = Index(self.state.level_record().lowered_at);
         let cut = self.raft.first_index() > lowered_at || self.snapshots.compact_through >= lowered_at;
@@ -260,8 +261,8 @@ impl Node {
         }
     }
 
-    /// Like [`process_batched`](Self::process_batched): the disk had no room for the checkpoint at this position. The node asks for one of its present
-    /// state instead, of which more may be deleted.
+    /// Like [`process_batched`](Self::process_batched): the disk had no room for the checkpoint at this
+    /// position. The node asks for one of its present state instead, of which more may be deleted.
     pub fn feed_unsaved(&mut self, now: Now, at: LogPosition) {
         self.feed_with(now, |node| {
             if node.snapshots.saving.take_if(|saving| *saving == at).is_some() {
@@ -280,7 +281,8 @@ impl Node {
         is_behind && self.saves_checkpoints() && self.state.value_files().is_some()
     }
 
-    /// How many bytes are applied between the newest snapshot and the next, and how large the log may grow for slow followers.
+    /// How many bytes are applied between the newest snapshot and the next, and how large the log may grow
+    /// for slow followers.
     #[must_use]
     pub fn log_bounds(&self) -> (u64, u64) {
         (self.log_bytes().between(self.snapshots.saved_bytes), self.held_bound().unwrap_or(0))

@@ -59,8 +59,8 @@ impl Node {
         self.feed_with(now, |node| node.cold_done(result));
     }
 
-    /// Like [`process_batched`](Self::process_batched): the checkpoint at this position has stored these values, so they leave memory. The driver says
-    /// so before it reports `SnapshotSaved`.
+    /// Like [`process_batched`](Self::process_batched): the checkpoint at this position has stored these
+    /// values, so they leave memory. The driver says so before it reports `SnapshotSaved`.
     pub fn feed_stored(&mut self, now: Now, at: LogPosition, stored: StoredValues) {
         self.feed_with(now, |node| {
             // Otherwise a leader's snapshot has replaced the state since.
@@ -72,7 +72,8 @@ impl Node {
         });
     }
 
-    /// Like [`process_batched`](Self::process_batched): the files have work for a checkpoint. The next step begins one, unless one is under way.
+    /// Like [`process_batched`](Self::process_batched): the files have work for a checkpoint. The next step
+    /// begins one, unless one is under way.
     pub fn feed_checkpoint_wanted(&mut self, now: Now) {
         self.feed_with(now, |node| node.values.collect_at = Some(node.now.time));
     }

@@ -91,8 +91,8 @@ pub enum Command {
     ChangeMembers {
         changes: Vec<pb::MemberChange>,
     },
-    /// The leader refuses a change of the members. The refusal goes through the log, so that the request has exactly one
-    /// answer: if an earlier attempt was applied after all, the answer to that.
+    /// The leader refuses a change of the members. The refusal goes through the log, so that the request has
+    /// exactly one answer: if an earlier attempt was applied after all, the answer to that.
     RefuseChange {
         reason: String,
     },
@@ -127,15 +127,16 @@ pub enum Command {
     RaiseTimestampBound {
         until_ms: u64,
     },
-    /// A request that changes what is kept for a vector database, as it was asked, with the time by which the leader gives
-    /// timestamps. From feature level 3 or 4 on, by the request.
+    /// A request that changes what is kept for a vector database, as it was asked, with the time by which the
+    /// leader gives timestamps. From feature level 3 or 4 on, by the request.
     Catalog {
         request: Box<pb::ClientRequest>,
         at: Timestamp,
     },
     /// Collections were dropped: delete some of what is left of them. From feature level 3 on.
     CleanCatalog,
-    /// A call of etcd's API, as it was asked. `once`: it has a request id. From feature level 5 on, as are the next two.
+    /// A call of etcd's API, as it was asked. `once`: it has a request id. From feature level 5 on, as are
+    /// the next two.
     Keys {
         request: Box<pb::KeysRequest>,
         once: bool,
@@ -159,7 +160,8 @@ pub enum Command {
         caller: Arc<pb::Caller>,
         command: Box<Self>,
     },
-    /// A request about applied jobs, projects or job types, as it was asked. From feature level 7 on, as is the next one.
+    /// A request about applied jobs, projects or job types, as it was asked. From feature level 7 on, as is
+    /// the next one.
     Jobs {
         request: Box<pb::ClientRequest>,
     },
@@ -167,7 +169,8 @@ pub enum Command {
     StartRuns {
         runs: Vec<pb::DueRun>,
     },
-    /// A request about sources or of a worker, as it was asked; or a worker's heartbeat that has news. From feature level 7 on.
+    /// A request about sources or of a worker, as it was asked; or a worker's heartbeat that has news. From
+    /// feature level 7 on.
     Sources {
         request: Box<pb::ClientRequest>,
     },

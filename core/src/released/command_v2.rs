@@ -12,7 +12,8 @@ use quorate_proto::{v1 as pb, v2};
 #[non_exhaustive]
 #[allow(clippy::large_enum_variant, reason = "a `FullCommand` holds it in a box")]
 pub enum AddedCommand {
-    /// Gives a job a whole definition: unlike a request of `quorate.v1`, it removes a tail that it does not have.
+    /// Gives a job a whole definition: unlike a request of `quorate.v1`, it removes a tail that it does not
+    /// have.
     #[non_exhaustive]
     ApplyJob {
         /// With the checked specification, in which 0 tasks are none.
@@ -64,7 +65,8 @@ pub enum AddedCommand {
         /// The lowest tick of all writers and their channels; 0 if no writer has joined.
         writers: u64,
     },
-    /// Moves some of the channels that lack an owner or are spread unevenly, and forgets what departed query nodes have said.
+    /// Moves some of the channels that lack an owner or are spread unevenly, and forgets what departed query
+    /// nodes have said.
     TendCatalog,
     /// Gives some segments places on query nodes, or better ones.
     PlaceSegments,

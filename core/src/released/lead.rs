@@ -10,7 +10,8 @@ use crate::{
 };
 use quorate_proto::v1 as pb;
 
-/// The kinds of released commands that a leader proposes by itself. At most one proposal of each kind is in flight.
+/// The kinds of released commands that a leader proposes by itself. At most one proposal of each kind is in
+/// flight.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ProposalKind {
     /// Ends the leases that have expired.

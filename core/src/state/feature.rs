@@ -45,7 +45,8 @@ pub(crate) fn not_mine(command: &LogCommand) -> ! {
 pub(crate) trait Feature {
     // Commands and reads.
 
-    /// Applies a command that `command/table.rs` assigns to this feature. The caller's rights have been checked.
+    /// Applies a command that `command/table.rs` assigns to this feature. The caller's rights have been
+    /// checked.
     fn apply(&mut self, txn: &mut ApplyTxn<'_>, command: LogCommand) -> Handled;
 
     /// Runs at the end of every entry, whichever feature has applied its command.
@@ -84,8 +85,9 @@ pub(crate) trait Feature {
         None
     }
 
-    /// A user's command as a line of the audit log: names, but never values, commands of jobs, or hashes. What programs send all
-    /// the time is left out, and so are changes of keys unless `with_keys` is set. It is asked only if the caller has a name.
+    /// A user's command as a line of the audit log: names, but never values, commands of jobs, or hashes.
+    /// What programs send all the time is left out, and so are changes of keys unless `with_keys` is set. It
+    /// is asked only if the caller has a name.
     fn audit(&self, command: &LogCommand, with_keys: bool) -> Option<String> {
         None
     }

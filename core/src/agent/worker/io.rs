@@ -42,7 +42,8 @@ impl From<WorkerInput> for MigrationWorkerInput {
 pub enum MigrationWorkerOutput {
     /// An output that every driver knows. A unit is started so, unless it has an order.
     Released(WorkerOutput),
-    /// Like [`WorkerOutput::Ask`]. An answer that has a tail must come back with it, in [`MigrationWorkerInput::Answer`].
+    /// Like [`WorkerOutput::Ask`]. An answer that has a tail must come back with it, in
+    /// [`MigrationWorkerInput::Answer`].
     Ask(u64, Box<v2::AddedRequest>),
     /// Like [`WorkerOutput::Start`], for a subtask with an order.
     #[non_exhaustive]

@@ -90,8 +90,8 @@ impl State {
         self.tables.shared.alarms.iter()
     }
 
-    /// The refusal of commands that [make the state larger](crate::command::LogCommand::grows), while the cluster lacks disk
-    /// space.
+    /// The refusal of commands that [make the state larger](crate::command::LogCommand::grows), while the
+    /// cluster lacks disk space.
     #[must_use]
     pub fn out_of_space(&self) -> Option<pb::Refusal> {
         self.view().out_of_space()

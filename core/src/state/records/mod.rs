@@ -3,7 +3,8 @@
 //!
 //! A record with facts that its released message has no field for is a [`Stored`].
 //!
-//! A new kind of record is a line at the end of `kinds!` (`state/mod.rs`), and an implementation of [`Record`] in its feature's folder.
+//! A new kind of record is a line at the end of `kinds!` (`state/mod.rs`), and an implementation of
+//! [`Record`] in its feature's folder.
 
 mod key;
 mod stored;

@@ -119,7 +119,12 @@ pub fn leave<F: Future<Output = ()> + Send + 'static>(make: impl FnOnce() -> F) 
 pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
     #[cfg(not(madsim))]
     {
-        tokio::task::spawn_blocking(work).await.ok()
+        use std::any::Any;
+
+        // The types are erased for the same reason as in `spawn`.
+        let work: Box<dyn FnOnce() -> Box<dyn Any + Send> + Send> = Box::new(|| Box::new(work()));
+        let result = tokio::task::spawn_blocking(work).await.ok()?;
+        Some(*result.downcast().expect("the result has the function's return type"))
     }
     #[cfg(madsim)]
     {

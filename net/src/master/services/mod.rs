@@ -56,7 +56,7 @@ use crate::{
         rt::Semaphore,
     },
 };
-use futures::Stream;
+use futures::{Stream, future::BoxFuture};
 use quorate_core::{node::Refused, state::NOBODY, throttle::Traffic};
 use quorate_proto::{
     calls::{AddedCall, Call},
@@ -67,6 +67,9 @@ use tonic::{Request, Response, Status};
 
 /// The result type of a call that replies with a stream.
 pub(crate) type BoxStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send + 'static>>;
+
+/// The future that a unary service method returns.
+type Responding<T> = BoxFuture<'static, Result<Response<T>, Status>>;
 
 /// The metadata key for the log index at which a reply is valid.
 const INDEX: &str = "quorate-index";
@@ -135,54 +138,53 @@ impl Api {
         Ok(self.ask(request?).await?.1)
     }
 
+    /// Sends a request to the node. The typed methods below are compiled for every request, so they do little else.
+    #[expect(clippy::manual_async_fn, reason = "the stated `Send` saves each caller from proving it")]
+    fn forward(&self, request: Asked) -> impl Future<Output = Result<NodeReply, Status>> + Send {
+        async move {
+            let id = request.request_id();
+            let answer = self.node.request_full(self.caller.clone(), request).await;
+            let (reply, tail) = answer.map_err(|refused| status_of(&refused.refusal))?;
+            Ok(NodeReply { id, reply, tail })
+        }
+    }
+
     /// Sends a request to the node. Returns the reply and the log index at which it is valid.
     async fn ask<C: Call>(&self, request: C) -> Result<(u64, C::Reply), Status> {
-        let (index, answer, _) = self.ask_full::<C>(Asked::released(request)).await?;
+        let (index, answer, _) = self.forward(Asked::released(request)).await?.into_v1::<C>()?;
         Ok((index, answer))
     }
 
     /// Like [`ask`](Self::ask), for a request of either package that gets the same reply as `C`. It also returns the tail.
     async fn ask_full<C: Call>(&self, request: Asked) -> Result<(u64, C::Reply, Tail), Status> {
-        let id = request.request_id();
-        let (reply, tail) = self
-            .node
-            .request_full(self.caller.clone(), request)
-            .await
-            .map_err(|refused| status_of(&refused.refusal))?;
-
-        match (reply.body.and_then(C::reply), id) {
-            (Some(answer), _) => Ok((reply.index, answer, tail)),
-            // The session has taken the request for a retry, and has repeated the answer to the earlier change.
-            (None, Some(id)) => Err(reused_sequence(id)),
-            (None, None) => Err(Status::internal("the node answered something else")),
-        }
+        self.forward(request).await?.into_v1::<C>()
     }
 
     /// Like [`ask`](Self::ask), for a request of `quorate.v2` with a reply of its own.
     async fn ask_added<C: AddedCall>(&self, request: C) -> Result<(u64, C::Reply), Status> {
-        let request = Asked::added(request);
-        let id = request.request_id();
-        let answer = self.node.request_full(self.caller.clone(), request).await;
-        let (reply, tail) = answer.map_err(|refused| status_of(&refused.refusal))?;
-
-        let index = reply.index;
-        match (C::reply(v2::FullReply::new(reply, *tail.unwrap_or_default())), id) {
-            (Some(answer), _) => Ok((index, answer)),
-            (None, Some(id)) => Err(reused_sequence(id)),
-            (None, None) => Err(Status::internal("the node answered something else")),
-        }
+        self.forward(Asked::added(request)).await?.into_v2::<C>()
     }
 
-    /// Like [`answer`](Self::answer), by [`ask_added`](Self::ask_added).
-    async fn answer_added<C: AddedCall>(&self, request: Request<C>) -> Result<Response<C::Reply>, Status> {
-        let (index, answer) = self.of(&request).ask_added(request.into_inner()).await?;
-        Ok(response_at(index, answer))
+    /// Like [`ask_added`](Self::ask_added), for a method that only forwards its request.
+    fn answer_added<C: AddedCall>(&self, request: Request<C>) -> Responding<C::Reply> {
+        let api = self.of(&request);
+        let request = Asked::added(request.into_inner());
+
+        Box::pin(async move {
+            let (index, answer) = api.forward(request).await?.into_v2::<C>()?;
+            Ok(response_at(index, answer))
+        })
     }
 
     /// Like [`ask`](Self::ask), for a method that only forwards its request.
-    async fn answer<C: Call>(&self, request: Request<C>) -> Result<Response<C::Reply>, Status> {
-        let (index, answer) = self.of(&request).ask(request.into_inner()).await?;
-        Ok(response_at(index, answer))
+    fn answer<C: Call>(&self, request: Request<C>) -> Responding<C::Reply> {
+        let api = self.of(&request);
+        let request = Asked::released(request.into_inner());
+
+        Box::pin(async move {
+            let (index, answer, _) = api.forward(request).await?.into_v1::<C>()?;
+            Ok(response_at(index, answer))
+        })
     }
 
     /// Like [`answer`](Self::answer), by [`ask_full`](Self::ask_full).
@@ -192,6 +194,38 @@ impl Api {
     ) -> Result<Response<(C::Reply, Box<v2::ReplyTail>)>, Status> {
         let (index, answer, tail) = self.of(&request).ask_full::<C>(request.into_inner()).await?;
         Ok(response_at(index, (answer, tail.unwrap_or_default())))
+    }
+}
+
+/// The node's reply to the request with this id, before its type is checked.
+struct NodeReply {
+    id: Option<pb::RequestId>,
+    reply: pb::ClientReply,
+    tail: Tail,
+}
+
+impl NodeReply {
+    fn into_v1<C: Call>(self) -> Result<(u64, C::Reply, Tail), Status> {
+        match self.reply.body.and_then(C::reply) {
+            Some(answer) => Ok((self.reply.index, answer, self.tail)),
+            None => Err(wrong_reply_type(self.id)),
+        }
+    }
+
+    fn into_v2<C: AddedCall>(self) -> Result<(u64, C::Reply), Status> {
+        let index = self.reply.index;
+        match C::reply(v2::FullReply::new(self.reply, *self.tail.unwrap_or_default())) {
+            Some(answer) => Ok((index, answer)),
+            None => Err(wrong_reply_type(self.id)),
+        }
+    }
+}
+
+fn wrong_reply_type(id: Option<pb::RequestId>) -> Status {
+    match id {
+        // The session has taken the request for a retry, and has repeated the answer to the earlier change.
+        Some(id) => reused_sequence(id),
+        None => Status::internal("the node answered something else"),
     }
 }
 
@@ -241,7 +275,7 @@ macro_rules! unary {
             'life0: 'async_trait,
             Self: 'async_trait,
         {
-            Box::pin(self.$answer(request))
+            self.$answer(request)
         }
     };
 }

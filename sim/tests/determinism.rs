@@ -50,7 +50,7 @@ fn threads_change_nothing() {
 
 #[test]
 fn another_process_gives_the_same_hash() {
-    for seed in 0..SEEDS.min(4) {
+    for seed in 1..=SEEDS.min(4) {
         let output = Command::new(env!("CARGO_BIN_EXE_quorate-sim"))
             .args(["hash", &seed.to_string(), "--duration", "3..6"])
             .output()

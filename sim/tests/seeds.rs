@@ -53,6 +53,7 @@ fn seeds_use_every_option_and_vary_every_setting() {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "needs an optimised build: cargo xtask sim")]
 fn what_few_seeds_leave_out_is_listed() {
     let scratch = Scratch::new("left-out");
     let listed = sim(&scratch, &["options", "--seeds", "0..1"]);

@@ -10,20 +10,17 @@ fn plan(seed: u64) -> Plan {
 }
 
 #[test]
-fn a_recorder_changes_nothing_of_a_run() {
+fn a_recorder_changes_nothing_of_a_run_and_links_each_event_to_its_cause() {
+    let mut seen = BTreeSet::new();
     for seed in 0..6 {
         let plan = plan(seed);
         let (recorded, recording) = run_recorded(&plan);
         let bare = run_plan(&plan, false, None);
         assert_eq!((recorded.hash, recorded.events), (bare.hash, bare.events), "seed {seed}");
         assert_eq!(recording.end, recorded.time, "seed {seed}");
+        seen.extend(fates(&recording));
     }
-}
-
-#[test]
-fn causes_come_first_and_what_arrives_was_sent_by_another() {
-    let fates: BTreeSet<&str> = (0..6).flat_map(|seed| fates(&run_recorded(&plan(seed)).1)).collect();
-    assert!(fates.is_superset(&["received", "dropped", "lost"].into()), "{fates:?}");
+    assert!(seen.is_superset(&["received", "dropped", "lost"].into()), "{seen:?}");
 }
 
 /// What happened to messages, after checking each of them.

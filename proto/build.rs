@@ -2,8 +2,9 @@
 
 mod over_bytes;
 
+use heck::ToUpperCamelCase as _;
 use over_bytes::OverBytes;
-use std::{env, error::Error, fs, path::PathBuf};
+use std::{env, error::Error, fs, io::Write as _, path::PathBuf};
 
 const FILES: [&str; 55] = [
     "proto/etcd/mvcc.proto",
@@ -102,8 +103,19 @@ pub(crate) fn generate(has_clients: bool, has_servers: bool) -> Result<(), Box<d
         config.boxed(field);
     }
     if has_clients {
-        let services = tonic_prost_build::configure().build_server(has_servers).service_generator();
+        let services = tonic_prost_build::configure()
+            .build_server(has_servers)
+            .codec_path("crate::rpc::streams::WireCodec")
+            .service_generator();
         config.service_generator(Box::new(OverBytes(services)));
     }
-    Ok(config.compile_fds(descriptors)?)
+    config.compile_fds(descriptors.clone())?;
+
+    for file in &descriptors.file {
+        let mut code = fs::File::options().append(true).open(out.join(format!("{}.rs", file.package())))?;
+        for message in &file.message_type {
+            writeln!(code, "crate::wire::implement_wire!({});", message.name().to_upper_camel_case())?;
+        }
+    }
+    Ok(())
 }

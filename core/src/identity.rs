@@ -30,8 +30,10 @@ use crate::{
 };
 use core::hash::{Hash, Hasher};
 use denials::{given_up, lost, other_storage};
-use prost::Message;
-use quorate_proto::v1::{self as pb, envelope::Body};
+use quorate_proto::{
+    Wire,
+    v1::{self as pb, envelope::Body},
+};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The end of every alarm about two histories, by which `doctor` recognizes them.

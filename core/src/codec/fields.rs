@@ -10,8 +10,7 @@ use crate::{
 };
 use bytes::Bytes;
 use pb::change_users_request::Change;
-use prost::Message;
-use quorate_proto::{v1 as pb, v2};
+use quorate_proto::{Wire, v1 as pb, v2};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 type Decoded<T> = Result<T, CodecError>;
@@ -102,11 +101,11 @@ pub(super) mod shared_bytes {
 pub(super) mod message {
     use super::*;
 
-    pub(crate) fn write(message: &impl Message) -> Blob {
+    pub(crate) fn write(message: &impl Wire) -> Blob {
         Blob(message.encode_to_vec().into())
     }
 
-    pub(crate) fn read<M: Message + Default>(Blob(bytes): Blob, _: &Payload<'_>) -> Decoded<M> {
+    pub(crate) fn read<M: Wire>(Blob(bytes): Blob, _: &Payload<'_>) -> Decoded<M> {
         M::decode(bytes).map_err(|error| CodecError(format!("a message inside the payload: {error}")))
     }
 }
@@ -115,14 +114,11 @@ pub(super) mod message {
 pub(super) mod optional_message {
     use super::*;
 
-    pub(crate) fn write(message: &Option<impl Message>) -> Option<Blob> {
+    pub(crate) fn write(message: &Option<impl Wire>) -> Option<Blob> {
         message.as_ref().map(message::write)
     }
 
-    pub(crate) fn read<M: Message + Default>(
-        blob: Option<Blob>,
-        payload: &Payload<'_>,
-    ) -> Decoded<Option<M>> {
+    pub(crate) fn read<M: Wire>(blob: Option<Blob>, payload: &Payload<'_>) -> Decoded<Option<M>> {
         blob.map(|blob| message::read(blob, payload)).transpose()
     }
 }
@@ -131,11 +127,11 @@ pub(super) mod optional_message {
 pub(super) mod messages {
     use super::*;
 
-    pub(crate) fn write(messages: &[impl Message]) -> Vec<Blob> {
+    pub(crate) fn write(messages: &[impl Wire]) -> Vec<Blob> {
         messages.iter().map(message::write).collect()
     }
 
-    pub(crate) fn read<M: Message + Default>(blobs: Vec<Blob>, payload: &Payload<'_>) -> Decoded<Vec<M>> {
+    pub(crate) fn read<M: Wire>(blobs: Vec<Blob>, payload: &Payload<'_>) -> Decoded<Vec<M>> {
         blobs.into_iter().map(|blob| message::read(blob, payload)).collect()
     }
 }

@@ -9,8 +9,7 @@ use crate::{
     refuse::invalid,
 };
 use pb::JobType;
-use prost::Message as _;
-use quorate_proto::v1 as pb;
+use quorate_proto::{Wire as _, v1 as pb};
 
 const PORT_NAME_BYTES: usize = 32;
 

@@ -8,8 +8,7 @@ use super::{
 };
 use crate::limits::{ARGUMENT_BYTES, PATH_BYTES};
 use pb::{change_registry_request::Change, client_request::Body};
-use prost::Message;
-use quorate_proto::v1 as pb;
+use quorate_proto::{Wire, v1 as pb};
 
 pub(crate) fn command(request: impl Into<Body>) -> LogCommand {
     LogCommand::Jobs { request: Box::new(pb::ClientRequest { body: Some(request.into()) }) }

@@ -14,8 +14,8 @@ use crate::{
 };
 use bytes::Bytes;
 use pb::keys_request::Call;
-use prost::Message as _;
 use quorate_proto::{
+    Wire as _,
     etcd::{
         DeleteRangeRequest, RequestOp, TxnRequest, UNBOUNDED,
         compare::{CompareResult, CompareTarget},

@@ -13,8 +13,8 @@ use crate::{
     refuse::invalid,
     types::{ExecutorId, Incarnation, NodeId, SessionId, Timestamp},
 };
-use prost::Message as _;
 use quorate_proto::{
+    Wire as _,
     v1::{self as pb, client_request::Body},
     v2::{self, added_request::Body as BodyV2},
 };

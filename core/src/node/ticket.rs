@@ -7,7 +7,7 @@ use super::wire::Request;
 use crate::command::RequestId;
 use pb::{change_users_request::Change, client_request::Body};
 use prost::Message;
-use quorate_proto::{v1 as pb, v2};
+use quorate_proto::{Wire, v1 as pb, v2};
 use siphasher::sip::SipHasher13;
 
 /// A request of up to this size is encoded without an allocation.
@@ -57,12 +57,12 @@ impl Ticket {
 }
 
 /// The package is part of the digest because both packages use the same field numbers.
-fn digest(package: u64, request: &impl Message) -> u64 {
+fn digest(package: u64, request: &(impl Message + Wire)) -> u64 {
     let hasher = SipHasher13::new_with_keys(package, 0);
 
     let mut buffer = [0; SMALL_BYTES];
     match request.encode(&mut &mut buffer[..]) {
-        Ok(()) => hasher.hash(&buffer[..request.encoded_len()]),
-        Err(_) => hasher.hash(&request.encode_to_vec()),
+        Ok(()) => hasher.hash(&buffer[..Wire::encoded_len(request)]),
+        Err(_) => hasher.hash(&Wire::encode_to_vec(request)),
     }
 }

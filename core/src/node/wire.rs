@@ -7,8 +7,8 @@ use crate::{
     limits::REQUEST_BYTES,
     query::Query,
 };
-use prost::Message as _;
 use quorate_proto::{
+    Wire as _,
     v1::{self as pb, client_request::Body},
     v2::{self, added_request::Body as BodyV2},
 };

@@ -8,8 +8,8 @@ use crate::{
     state::worker_offline,
     types::{LeaseId, Time},
 };
-use prost::Message;
 use quorate_proto::{
+    Wire,
     v1::{self as pb, client_reply::Body},
     v2,
 };
@@ -124,7 +124,7 @@ impl Node {
     fn fit_page(&self, list: &mut pb::ListSourcesReply) {
         let mut bytes = 0;
         let first_over = list.sources.iter().position(|status| {
-            bytes += status.encoded_len() + self.progress_on(status).map(Message::encoded_len).sum::<usize>();
+            bytes += status.encoded_len() + self.progress_on(status).map(Wire::encoded_len).sum::<usize>();
             bytes > PAGE_BYTES
         });
 

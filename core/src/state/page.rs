@@ -5,8 +5,7 @@ use crate::{
     mark::{self, CoverageMark},
     refuse::invalid,
 };
-use prost::Message;
-use quorate_proto::v1 as pb;
+use quorate_proto::{Wire, v1 as pb};
 
 /// How much more fits on a page.
 pub(crate) struct Page {
@@ -26,7 +25,7 @@ impl Page {
     }
 
     /// Counts one more item, if it fits. The first one always does, whatever its size, so that every page makes progress.
-    pub(crate) fn takes(&mut self, item: &impl Message) -> bool {
+    pub(crate) fn takes(&mut self, item: &impl Wire) -> bool {
         self.takes_bytes(item.encoded_len())
     }
 
@@ -44,7 +43,7 @@ impl Page {
     }
 
     /// The first items that fit, and whether there are more.
-    pub(super) fn fill<'a, M: Message + Clone + 'a>(
+    pub(super) fn fill<'a, M: Wire + Clone + 'a>(
         mut self,
         items: impl Iterator<Item = &'a M>,
     ) -> (Vec<M>, bool) {

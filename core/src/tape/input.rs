@@ -9,7 +9,7 @@ use crate::{
     types::{CallKey, Index, NodeId, Now, RequestKey, Term, Time, WriteId},
 };
 use bytes::{BufMut, Bytes};
-use prost::Message;
+use quorate_proto::Wire;
 
 /// Numbers of inputs. Append only.
 mod tag {
@@ -144,8 +144,8 @@ fn push_head(into: &mut Vec<u8>, tag: u8, head: &impl serde::Serialize) {
     into.put_slice(&pack(head));
 }
 
-fn push_message(into: &mut Vec<u8>, message: &impl Message) {
-    message.encode(into).expect("a vector takes everything");
+fn push_message(into: &mut Vec<u8>, message: &impl Wire) {
+    message.append_to(into);
 }
 
 /// Decodes a step's time and input. `chunks`: the snapshot chunks recorded before the step, which must use up all of them.
@@ -285,6 +285,6 @@ fn front<T: serde::de::DeserializeOwned>(bytes: &Bytes) -> Result<(T, Bytes), Co
     Ok((head, bytes.slice(used..)))
 }
 
-fn message<M: Message + Default>(bytes: Bytes) -> Result<Box<M>, CodecError> {
+fn message<M: Wire>(bytes: Bytes) -> Result<Box<M>, CodecError> {
     M::decode(bytes).map(Box::new).map_err(|error| CodecError(format!("a message: {error}")))
 }

@@ -5,7 +5,7 @@ use crate::{
     contract::{LogPosition, NodeOutput, Output, Write},
 };
 use bytes::BufMut;
-use prost::Message;
+use quorate_proto::Wire;
 
 /// Numbers of outputs. Append only.
 mod tag {
@@ -123,8 +123,8 @@ pub(super) fn push_full(into: &mut Vec<u8>, output: &NodeOutput) {
     }
 }
 
-fn push_message(into: &mut Vec<u8>, message: &impl Message) {
-    message.encode(into).expect("a vector takes everything");
+fn push_message(into: &mut Vec<u8>, message: &impl Wire) {
+    message.append_to(into);
 }
 
 fn push_write(into: &mut Vec<u8>, write: &Write) {

@@ -11,7 +11,6 @@ use crate::{
         rt::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, select},
     },
 };
-use prost::Message;
 use quorate_core::{
     Input,
     command::request_limit,
@@ -22,6 +21,7 @@ use quorate_core::{
     types::RequestKey,
 };
 use quorate_proto::{
+    Wire,
     v1::{self as pb, client_reply, client_request, envelope},
     v2,
 };
@@ -105,7 +105,7 @@ impl ReplyTo {
             Self::Stream { number, answers, memory } => {
                 // The reply counts against the caller's memory. Without room for it, a refusal takes its place.
                 if let Some(memory) = &memory {
-                    let bytes = reply.encoded_len() + tail.as_ref().map_or(0, Message::encoded_len);
+                    let bytes = reply.encoded_len() + tail.as_ref().map_or(0, Wire::encoded_len);
                     match memory.guest.has_room(bytes, pb::RefusalCode::Unavailable) {
                         Ok(()) => memory.resize(CALL_BYTES.1 + bytes),
                         Err(refused) => {
@@ -172,8 +172,9 @@ impl Lanes {
     }
 
     /// Like [`control`](Self::control), for any item.
-    pub(crate) async fn urgent(&self, work: Work) -> bool {
-        self.control.send(Queued { work, _room: None }).await.is_ok()
+    #[expect(clippy::manual_async_fn, reason = "the stated `Send` saves each caller from proving it")]
+    pub(crate) fn urgent(&self, work: Work) -> impl Future<Output = bool> + Send {
+        async move { self.control.send(Queued { work, _room: None }).await.is_ok() }
     }
 
     /// Reports that a caller stopped waiting. Dropped if the queue is full: the node forgets the request by itself later.
@@ -255,10 +256,15 @@ impl Lanes {
     }
 
     /// Gives the node another master's history, if there is one, and returns its own. `None`: it has stopped.
-    pub(crate) async fn history(&self, other: Option<v2::History>) -> Option<v2::History> {
+    pub(crate) fn history(
+        &self,
+        other: Option<v2::History>,
+    ) -> impl Future<Output = Option<v2::History>> + Send {
         let (reply, own) = oneshot::channel();
-        self.urgent(Work::History(other.map(Box::new), reply)).await;
-        own.await.ok()
+        async move {
+            self.urgent(Work::History(other.map(Box::new), reply)).await;
+            own.await.ok()
+        }
     }
 
     /// Resolves when the driver has ended.

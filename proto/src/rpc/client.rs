@@ -1,8 +1,8 @@
 //! Makes a unary call.
 
 use super::{Encoded, undecodable};
+use crate::Wire;
 use bytes::Bytes;
-use prost::Message;
 use std::mem;
 use tonic::{
     GrpcMethod, Request, Response, Status,
@@ -31,9 +31,7 @@ where
     client.unary(request, PathAndQuery::from_static(path), Encoded).await
 }
 
-pub(crate) fn decode<M: Message + Default>(
-    response: Result<Response<Bytes>, Status>,
-) -> Result<Response<M>, Status> {
+pub(crate) fn decode<M: Wire>(response: Result<Response<Bytes>, Status>) -> Result<Response<M>, Status> {
     let mut response = response?;
     match M::decode(mem::take(response.get_mut())) {
         Ok(message) => Ok(response.map(|_| message)),

@@ -4,15 +4,17 @@
 pub(crate) mod client;
 #[cfg(feature = "grpc")]
 pub(crate) mod server;
+pub(crate) mod streams;
 
+use crate::Wire;
 use bytes::{Buf as _, BufMut as _, Bytes};
-use prost::{DecodeError, Message};
+use prost::DecodeError;
 use tonic::{
     Status,
     codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder},
 };
 
-pub(crate) fn encode(message: impl Message) -> Vec<u8> {
+pub(crate) fn encode(message: impl Wire) -> Vec<u8> {
     message.encode_to_vec()
 }
 

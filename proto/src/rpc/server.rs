@@ -3,8 +3,8 @@
 //! [`unary`] and [`server_streaming`] are compiled for every method, so they do as little as possible.
 
 use super::{Encoded, encode, undecodable};
+use crate::Wire;
 use bytes::Bytes;
-use prost::Message;
 use std::{
     convert::Infallible,
     mem,
@@ -53,8 +53,8 @@ pub(crate) struct Handler<A>(Box<dyn Fn(Request<Bytes>) -> Reply<A> + Send>);
 pub(crate) fn unary<S, Q, A>(service: &Arc<S>, method: Method<S, Q, A>) -> Handler<Vec<u8>>
 where
     S: Send + Sync + 'static,
-    Q: Message + Default + 'static,
-    A: Message + 'static,
+    Q: Wire + 'static,
+    A: Wire + 'static,
 {
     handler(service, method, encode)
 }
@@ -62,9 +62,9 @@ where
 pub(crate) fn server_streaming<S, Q, A, M>(service: &Arc<S>, method: Method<S, Q, A>) -> Handler<Messages>
 where
     S: Send + Sync + 'static,
-    Q: Message + Default + 'static,
+    Q: Wire + 'static,
     A: Stream<Item = Result<M, Status>> + Send + 'static,
-    M: Message,
+    M: Wire,
 {
     handler(service, method, |messages| Box::pin(messages.map(|message| message.map(encode))))
 }
@@ -72,7 +72,7 @@ where
 fn handler<S, Q, A, E>(service: &Arc<S>, method: Method<S, Q, A>, encode: fn(A) -> E) -> Handler<E>
 where
     S: Send + Sync + 'static,
-    Q: Message + Default + 'static,
+    Q: Wire + 'static,
     A: 'static,
     E: 'static,
 {
@@ -87,7 +87,7 @@ where
     }))
 }
 
-fn decode<Q: Message + Default>(mut request: Request<Bytes>) -> Result<Request<Q>, Status> {
+fn decode<Q: Wire>(mut request: Request<Bytes>) -> Result<Request<Q>, Status> {
     match Q::decode(mem::take(request.get_mut())) {
         Ok(message) => Ok(request.map(|_| message)),
         Err(error) => Err(undecodable(error)),

@@ -2,8 +2,8 @@
 //! protobuf package of each message.
 
 use bytes::{Buf as _, Bytes};
-use prost::{DecodeError, Message};
-use quorate_proto::{v1 as pb, v2};
+use prost::DecodeError;
+use quorate_proto::{Wire, v1 as pb, v2};
 
 /// The first byte of a message of `quorate.v2`. No protobuf message begins with it, because no field has the number 0.
 const ADDED: u8 = 0;
@@ -18,7 +18,7 @@ pub(crate) enum Either<Released, Added> {
 /// The request of a client.
 pub(crate) type Request = Either<pb::client_request::Body, v2::AddedRequest>;
 
-impl<Released: Message + Default, Added: Message + Default> Either<Released, Added> {
+impl<Released: Wire, Added: Wire> Either<Released, Added> {
     pub(crate) fn decode(mut bytes: Bytes) -> Result<Self, DecodeError> {
         if bytes.first() != Some(&ADDED) {
             return Released::decode(bytes).map(Self::Released);
@@ -30,7 +30,7 @@ impl<Released: Message + Default, Added: Message + Default> Either<Released, Add
 }
 
 /// The bytes of the added message if there is one, and else those of the released one.
-pub(crate) fn encode(released: &impl Message, added: Option<&impl Message>) -> Bytes {
+pub(crate) fn encode(released: &impl Wire, added: Option<&impl Wire>) -> Bytes {
     match added {
         Some(added) => [&[ADDED], &added.encode_to_vec()[..]].concat().into(),
         None => released.encode_to_vec().into(),
@@ -38,18 +38,43 @@ pub(crate) fn encode(released: &impl Message, added: Option<&impl Message>) -> B
 }
 
 /// A master's answer, with what a real connection carries beside it.
-#[derive(Clone, PartialEq, Message)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Answer {
-    #[prost(message, required, tag = "1")]
     pub(crate) reply: pb::ClientReply,
     /// `None`: the master's program knows no tails, so their absence says nothing.
-    #[prost(message, optional, tag = "2")]
     pub(crate) tail: Option<v2::ReplyTail>,
+    pub(crate) reason: pb::RefusalReason,
+}
+
+/// An [`Answer`] whose messages are encoded, so that this crate does not compile their codecs again.
+#[derive(prost::Message)]
+struct EncodedAnswer {
+    #[prost(bytes = "bytes", required, tag = "1")]
+    reply: Bytes,
+    #[prost(bytes = "bytes", optional, tag = "2")]
+    tail: Option<Bytes>,
     #[prost(enumeration = "pb::RefusalReason", tag = "3")]
-    pub(crate) reason: i32,
+    reason: i32,
 }
 
 impl Answer {
+    pub(crate) fn encode_to_vec(&self) -> Vec<u8> {
+        prost::Message::encode_to_vec(&EncodedAnswer {
+            reply: self.reply.encode_to_vec().into(),
+            tail: self.tail.as_ref().map(|tail| tail.encode_to_vec().into()),
+            reason: self.reason.into(),
+        })
+    }
+
+    pub(crate) fn decode(bytes: Bytes) -> Result<Self, DecodeError> {
+        let encoded: EncodedAnswer = prost::Message::decode(bytes)?;
+        Ok(Self {
+            reason: encoded.reason(),
+            reply: Wire::decode(encoded.reply)?,
+            tail: encoded.tail.map(Wire::decode).transpose()?,
+        })
+    }
+
     /// What the client library hands to a caller that reads tails.
     pub(crate) fn into_full(self) -> v2::FullReply {
         v2::FullReply::new(self.reply, self.tail.unwrap_or_default())

@@ -5,7 +5,6 @@ use super::{
     reading::{brief, refusal},
 };
 use crate::machines::master::{Master, Waiting};
-use prost::Message;
 use quorate_core::{
     contract::Flow,
     limits::{EXECUTORS, JOBS, PENDING_REQUESTS, REQUEST_BYTES, SESSIONS, TASKS},
@@ -14,7 +13,7 @@ use quorate_core::{
     state::State,
     types::Index,
 };
-use quorate_proto::v1 as pb;
+use quorate_proto::{Wire, v1 as pb};
 
 /// An entry holds more than the request that it was made of: by so much at most.
 const ENTRY_MORE: usize = 1_024;

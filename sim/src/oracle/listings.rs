@@ -8,9 +8,8 @@ use super::{
 };
 use core::fmt::Debug;
 use pb::{client_reply::Body, client_request::Body as Ask};
-use prost::Message;
 use quorate_core::state::State;
-use quorate_proto::v1 as pb;
+use quorate_proto::{Wire, v1 as pb};
 
 /// `Err`: what the records say instead.
 type Verdict = Result<(), String>;
@@ -20,7 +19,7 @@ fn same<T: PartialEq + Debug>(said: &T, known: &T) -> Verdict {
 }
 
 /// Whether a page has the first of the wanted records, in the order of their keys, and says whether there are more.
-fn is_page<T: Message, K: Ord + Debug>(
+fn is_page<T: Wire, K: Ord + Debug>(
     (said, more): (Vec<K>, bool),
     mut wanted: Vec<T>,
     key: impl Fn(&T) -> K,
@@ -31,11 +30,7 @@ fn is_page<T: Message, K: Ord + Debug>(
     same(&(said, more), &(known.iter().map(key).collect(), has_more))
 }
 
-fn matching<T: Message + Default>(
-    state: &State,
-    prefix: &'static [u8],
-    is_wanted: impl Fn(&T) -> bool,
-) -> Vec<T> {
+fn matching<T: Wire>(state: &State, prefix: &'static [u8], is_wanted: impl Fn(&T) -> bool) -> Vec<T> {
     records(state, prefix).into_iter().filter(is_wanted).collect()
 }
 

@@ -4,12 +4,11 @@ use super::{Ledger, Rule, reading::brief};
 use bytes::Bytes;
 use core::fmt::Debug;
 use pb::{JobState, JobType, TaskState, client_reply::Body, client_request::Body as Ask};
-use prost::Message;
 use quorate_core::{
     limits::{JOBS_SCANNED, PAGE_BYTES, PAGE_ITEMS, PAGE_ITEMS_DEFAULT, piece},
     state::State,
 };
-use quorate_proto::{v1 as pb, v2};
+use quorate_proto::{Wire, v1 as pb, v2};
 use std::collections::BTreeMap;
 
 const DRAINED: &[u8] = b"/_frame/drained/";
@@ -20,7 +19,7 @@ const TASKS: &[u8] = b"/_frame/tasks/";
 const VERSIONS: &[u8] = b"/_frame/job-versions/";
 
 /// The records of one kind, sorted by key.
-pub(crate) fn records<T: Message + Default>(state: &State, prefix: &[u8]) -> Vec<T> {
+pub(crate) fn records<T: Wire>(state: &State, prefix: &[u8]) -> Vec<T> {
     let (mut found, mut after) = (Vec::new(), Bytes::new());
     loop {
         let ask = pb::ListRequest {
@@ -69,7 +68,7 @@ pub(super) fn slots_of(task: &pb::Task, job: &pb::Job, versions: &[pb::JobVersio
 }
 
 /// The first page of these items, and whether there are more.
-pub(super) fn page<T: Message>(all: Vec<T>, limit: u32) -> (Vec<T>, bool) {
+pub(super) fn page<T: Wire>(all: Vec<T>, limit: u32) -> (Vec<T>, bool) {
     let most = if limit == 0 { PAGE_ITEMS_DEFAULT } else { limit as usize };
     let count = all.len();
     let (mut items, mut bytes) = (Vec::new(), 0);

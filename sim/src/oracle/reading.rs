@@ -1,10 +1,12 @@
 //! Reads requests, replies and records, for all oracles.
 
 use bytes::Bytes;
-use prost::Message;
 use quorate_core::state::{RecordKey, State};
-use quorate_proto::v1::{
-    self as pb, JobState, change_users_request::Change, client_reply::Body, client_request::Body as Ask,
+use quorate_proto::{
+    Wire,
+    v1::{
+        self as pb, JobState, change_users_request::Change, client_reply::Body, client_request::Body as Ask,
+    },
 };
 use std::fmt::Debug;
 
@@ -23,7 +25,7 @@ pub const fn refusal(reply: &pb::ClientReply) -> Option<&pb::Refusal> {
 }
 
 /// A record as it is stored, and not as a table has it.
-pub(super) fn record<M: Message + Default>(state: &State, key: &RecordKey) -> Option<M> {
+pub(super) fn record<M: Wire>(state: &State, key: &RecordKey) -> Option<M> {
     let get = pb::GetRequest { key: key.public_key(), stale: true };
     let Body::Get(got) = state.query(&pb::ClientRequest { body: Some(get.into()) }).body? else {
         return None;

@@ -10,7 +10,6 @@ use super::{
 };
 use crate::{common::outline, machines::master::Master};
 use bytes::Bytes;
-use prost::Message as _;
 use quorate_core::{
     codec,
     command::{AddedCommand, Command, Expected, Proposal, RequestId},
@@ -22,7 +21,7 @@ use quorate_core::{
     types::{AttemptId, Index, LeaseId, SessionId, Term},
 };
 use quorate_proto::{
-    message,
+    Wire as _, message,
     v1::{self as pb, client_reply::Body},
     v2,
 };

@@ -1,8 +1,10 @@
 //! A transaction of etcd's API has no request id. Its client may send it again only if a master has said that it reached no log.
 
 use super::{AddedRule, Ledger};
-use prost::Message as _;
-use quorate_proto::v1::{KeysRequest, keys_request::Call};
+use quorate_proto::{
+    Wire as _,
+    v1::{KeysRequest, keys_request::Call},
+};
 use std::collections::BTreeMap;
 
 /// For each transaction that a master was asked for, how many more times the log may have it.

@@ -19,7 +19,6 @@ use crate::{
     workloads::{actions::ActionRequest, invalid_requests, vector_store::Turn},
 };
 use bytes::Bytes;
-use prost::Message;
 use quorate_core::{level::V2_LEVEL, types::Index};
 use quorate_proto::{
     v1::{self as pb, RefusalCode, client_reply::Body, client_request::Body as Ask},
@@ -293,7 +292,7 @@ impl World {
             &oracles.reference,
             &busy.request,
             floor,
-            (reply, answer.reason()),
+            (reply, answer.reason),
         );
         if let Some(caller) = client.caller(client.attempt).or(self.root.as_ref()) {
             oracles.reference.told(ledger, caller, &busy.request, reply);

@@ -15,12 +15,12 @@ use crate::{
     plan::MessageKind,
 };
 use bytes::Bytes;
-use prost::Message;
 use quorate_core::{
     agent::{Agent, AgentInput, AgentOutput, FullAgentInput, FullAgentOutput},
     types::{AttemptId, CallKey, ExecutorId, Index, LeaseId, RequestKey, Time},
 };
 use quorate_proto::{
+    Wire,
     v1::{self as pb, client_reply::Body, client_request::Body as Ask},
     v2,
 };
@@ -410,7 +410,7 @@ impl World {
                 &oracles.reference,
                 &asked.request,
                 Index(0),
-                (&answer.reply, answer.reason()),
+                (&answer.reply, answer.reason),
             );
         }
         self.line(Endpoint::Executor(place), "answered", || {

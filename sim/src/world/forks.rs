@@ -15,7 +15,6 @@ use crate::{
     },
 };
 use bytes::Bytes;
-use prost::Message as _;
 use quorate_core::level::REQUEST_DIGESTS_LEVEL;
 use quorate_proto::{
     v1::{self as pb, RefusalCode, change_users_request::Change, client_request::Body as Ask},

@@ -21,13 +21,12 @@ use crate::{
 };
 use bytes::Bytes;
 use pb::{client_reply::Body, engine_request::Call};
-use prost::Message;
 use quorate_core::{
     agent::ProcessEvent,
     offer,
     types::{AttemptId, ClusterTime, RequestKey},
 };
-use quorate_proto::v1 as pb;
+use quorate_proto::{Wire, v1 as pb};
 use std::collections::BTreeSet;
 
 /// The keys of the broker's requests begin here, above those of the agent.

@@ -15,7 +15,6 @@ use crate::{
     oracle::{Rule, answers, raft::quorum_term, reading::brief},
 };
 use bytes::Bytes;
-use prost::Message;
 use quorate_core::{
     FullInput, FullOutput, Input, Node, Output,
     contract::{Lane, LogPosition, Snapshot, StopReason},
@@ -27,6 +26,7 @@ use quorate_core::{
     types::{Index, NodeId, RequestKey, Term},
 };
 use quorate_proto::{
+    Wire,
     v1::{self as pb, client_reply::Body, envelope::Body as Peer},
     v2,
 };

@@ -16,7 +16,6 @@ use crate::{
     plan::MessageKind,
 };
 use bytes::Bytes;
-use prost::Message;
 use quorate_core::{
     FullInput, Input,
     command::Command,
@@ -25,6 +24,7 @@ use quorate_core::{
     types::{CallKey, ExecutorId, Index, JobId, LeaseId, RequestKey, SessionId, TaskKey},
 };
 use quorate_proto::{
+    Wire,
     v1::{self as pb, client_reply::Body, client_request::Body as Ask, executor_call::Body as Call},
     v2,
 };
@@ -103,7 +103,7 @@ impl World {
         // An older master passes no tail on, so a job that it answers with must be whole without one.
         let has_job = matches!(reply.body, Some(Body::Job(_) | Body::ListJobs(_) | Body::PlanJob(_)));
         let tail = (master.program >= V2_LEVEL || has_job).then_some(tail);
-        let answer = Answer { reply, tail, reason: reason.into() };
+        let answer = Answer { reply, tail, reason };
 
         let reply = &answer.reply;
         if answers::confirmed(&waiting.request) {

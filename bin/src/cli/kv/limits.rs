@@ -9,9 +9,8 @@ use crate::{
 };
 use clap::Args;
 use pb::key_limits::History;
-use prost::Message as _;
 use quorate_core::{limits::TXN_OPERATIONS, state::RecordKey};
-use quorate_proto::v1 as pb;
+use quorate_proto::{Wire as _, v1 as pb};
 use serde_json::json;
 use std::time::Duration;
 

@@ -5,8 +5,7 @@ use crate::{
     types::{ClusterTime, Epoch, ExecutorId},
 };
 use core::{ops::Deref, time::Duration};
-use prost::Message as _;
-use quorate_proto::{v1 as pb, v2};
+use quorate_proto::{Wire as _, v1 as pb, v2};
 use std::sync::{Arc, LazyLock};
 
 pub(crate) type Task = Stored<pb::Task, TaskFacts>;

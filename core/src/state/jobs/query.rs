@@ -29,8 +29,7 @@ use crate::{
 };
 use core::time::Duration;
 use pb::{JobState, JobType, client_reply::Body};
-use prost::Message;
-use quorate_proto::{v1 as pb, v2};
+use quorate_proto::{Wire, v1 as pb, v2};
 
 /// Which jobs a list includes.
 struct Filter {
@@ -138,7 +137,7 @@ impl Tables {
             if wanted.takes(job)
                 && let Some(status) = job::status(self, &id, view.index)
             {
-                let tail_bytes = job.specification().tail().map_or(0, Message::encoded_len);
+                let tail_bytes = job.specification().tail().map_or(0, Wire::encoded_len);
                 if !page.takes_bytes(status.encoded_len() + tail_bytes) {
                     reply.more = true;
                     break;

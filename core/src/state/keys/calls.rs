@@ -19,8 +19,8 @@ use crate::{
     types::Revision,
 };
 use pb::{client_reply::Body, keys_reply::Answer, keys_request::Call};
-use prost::Message as _;
 use quorate_proto::{
+    Wire as _,
     etcd::{TxnRequest, TxnResponse, request_op::Request, response_op::Response},
     v1 as pb,
 };

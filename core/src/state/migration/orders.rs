@@ -15,8 +15,7 @@ use crate::{
     refuse::{exhausted, not_found, precondition},
     trace::ClusterEvent,
 };
-use prost::Message as _;
-use quorate_proto::{v1 as pb, v2};
+use quorate_proto::{Wire as _, v1 as pb, v2};
 
 /// What the leader has last heard of a subtask from its worker.
 #[derive(Clone, Copy)]

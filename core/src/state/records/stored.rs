@@ -1,7 +1,8 @@
 //! Records that know more than their released messages have fields for.
 
+use bytes::Bytes;
 use core::ops::{Deref, DerefMut};
-use prost::Message;
+use quorate_proto::Wire;
 
 /// How a record becomes bytes, and bytes a record.
 pub(crate) trait Coded: Sized {
@@ -9,13 +10,13 @@ pub(crate) trait Coded: Sized {
     fn decoded(bytes: &[u8]) -> Result<Self, String>;
 }
 
-impl<M: Message + Default> Coded for M {
+impl<M: Wire> Coded for M {
     fn encoded(&self) -> Vec<u8> {
         self.encode_to_vec()
     }
 
     fn decoded(bytes: &[u8]) -> Result<Self, String> {
-        Self::decode(bytes).map_err(|error| error.to_string())
+        Self::decode(Bytes::copy_from_slice(bytes)).map_err(|error| error.to_string())
     }
 }
 
@@ -24,7 +25,7 @@ impl<M: Message + Default> Coded for M {
 pub(crate) trait Facts<Released>: Sized {
     /// The facts that the message cannot say: a message with field numbers from 1000 up, or `()`. Its bytes follow those of the
     /// released message, whose readers skip them. An empty tail has none.
-    type Tail: Message + Default;
+    type Tail: Wire + Default;
 
     /// Reads the facts from the fields in which earlier releases have encoded them.
     fn read(released: &Released) -> Self;
@@ -70,7 +71,7 @@ impl<Released, F> DerefMut for Stored<Released, F> {
     }
 }
 
-impl<Released: Message + Default, F: Facts<Released>> Coded for Stored<Released, F> {
+impl<Released: Wire, F: Facts<Released>> Coded for Stored<Released, F> {
     fn encoded(&self) -> Vec<u8> {
         let mut bytes = self.released.encoded();
         bytes.extend(self.facts.tail().encoded());

@@ -13,8 +13,7 @@ use crate::{
 };
 use bytes::Bytes;
 use imbl::OrdMap;
-use prost::Message;
-use quorate_proto::{message, v1 as pb, v2};
+use quorate_proto::{Wire, message, v1 as pb, v2};
 
 /// One client's session.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -101,7 +100,7 @@ impl Sessions {
     pub(crate) fn check_retry(&self, request: &RequestId, digest: Option<u64>) -> Result<(), pb::Refusal> {
         let RequestId { session, sequence, .. } = *request;
         let kept = self.by_id.get(&session).and_then(|session| session.replies.get(&sequence));
-        let first = kept.and_then(|reply| v2::KeptReplyTail::decode(&reply[..]).ok()?.request_digest);
+        let first = kept.and_then(|reply| v2::KeptReplyTail::decode(reply.clone()).ok()?.request_digest);
 
         if first.zip(digest).is_some_and(|(first, again)| first != again) {
             return Err(invalid(format!(
@@ -132,7 +131,8 @@ impl Sessions {
 
         let tail = message!(v2::KeptReplyTail { request_digest: digest });
         let mut bytes = Vec::with_capacity(reply.encoded_len() + tail.encoded_len());
-        reply.encode(&mut bytes).and_then(|()| tail.encode(&mut bytes)).expect("a vector can grow");
+        reply.append_to(&mut bytes);
+        tail.append_to(&mut bytes);
 
         let bytes = Bytes::from(bytes);
         self.sum.add(reply_digest(id, sequence, &bytes));

@@ -13,9 +13,9 @@ use crate::{
     limits::{CLIENT_CLOSE, CLIENT_CONNECT},
     rt::{self, Duration, Instant, lock, timeout},
 };
-use prost::Message;
 use quorate_base::limits::REQUEST_BYTES;
 use quorate_proto::{
+    Wire,
     v1::{
         self as pb, client_reply::Body as Reply, client_request::Body as Ask, cluster_client::ClusterClient,
         sessions_client::SessionsClient,

@@ -12,8 +12,8 @@ use crate::{
     limits::HEARTBEAT_REOPEN,
     rt::{self, Duration, Instant},
 };
-use prost::Message as _;
 use quorate_proto::{
+    Wire as _,
     calls::AddedCall,
     v1::{self as pb, client_request::Body as Ask},
     v2::{self, added_request::Body, full_request::Request},

@@ -6,9 +6,9 @@ use crate::{
     rt::{Duration, timeout},
 };
 use bytes::Bytes;
-use prost::Message as _;
 use quorate_base::level::LEVEL_KEY;
 use quorate_proto::{
+    Wire as _,
     calls::Call,
     v1::{
         self as pb, client_reply::Body as Reply, client_request::Body as Ask, cluster_client::ClusterClient,

@@ -12,8 +12,8 @@ use futures::{
     StreamExt as _, TryStreamExt as _,
     stream::{self, BoxStream},
 };
-use prost::Message;
 use quorate_proto::{
+    Wire,
     v1::{
         self as pb, client_reply::Body as Reply, client_request::Body as Ask, requests_client::RequestsClient,
     },

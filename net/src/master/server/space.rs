@@ -10,9 +10,11 @@ use crate::{
     },
     storage::{Disk, SpaceLimits, space::used_bytes},
 };
-use prost::Message as _;
 use quorate_core::state::RecordKey;
-use quorate_proto::v1::{self as pb, client_reply::Body as Reply, client_request::Body as Ask};
+use quorate_proto::{
+    Wire as _,
+    v1::{self as pb, client_reply::Body as Reply, client_request::Body as Ask},
+};
 use std::sync::Arc;
 
 /// Checks the disk every [`SPACE_PERIOD`], until the node has stopped.

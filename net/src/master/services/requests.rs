@@ -14,9 +14,9 @@ use crate::{
 };
 use bytes::Bytes;
 use futures::{Stream, StreamExt, TryStreamExt as _, stream};
-use prost::Message;
 use quorate_core::{node::Refused, throttle::Traffic, types::RequestKey};
 use quorate_proto::{
+    Wire,
     v1::{self as pb, client_reply::Body as Reply, client_request::Body as Ask, requests_server::Requests},
     v2::{self, calls_server::Calls},
 };
@@ -171,7 +171,7 @@ async fn receive(
             Err(status) => break status,
         };
 
-        let sizes = requests.iter().map(Message::encoded_len).chain(added.iter().map(Message::encoded_len));
+        let sizes = requests.iter().map(Wire::encoded_len).chain(added.iter().map(Wire::encoded_len));
         let _waiting = open.api.quota.as_ref().map(|quota| quota.hold(sizes.sum()));
         let count = requests.len() + added.len();
         if count == 0 {

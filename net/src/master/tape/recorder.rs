@@ -5,7 +5,6 @@ use crate::shared::{
     limits::{TAPE_QUEUE, TAPE_QUEUE_BYTES},
     rt::{self, lock, mpsc},
 };
-use prost::Message;
 use quorate_core::{
     Input, Output,
     contract::{FullInput, FullOutput},
@@ -13,6 +12,7 @@ use quorate_core::{
     trace::AddedEvent,
     types::Now,
 };
+use quorate_proto::Wire;
 use std::{
     io::{self, BufWriter, Write},
     path::PathBuf,

@@ -23,9 +23,9 @@ use crate::{
 };
 use compat::Mark;
 use futures::{StreamExt as _, TryFutureExt as _, TryStreamExt as _, stream};
-use prost::Message as _;
 use quorate_core::{key_error::KeyError, limits::REQUEST_BYTES};
 use quorate_proto::{
+    Wire as _,
     etcd::{
         AuthRoleListRequest, AuthUserListRequest, KeyValue, LeaseGrantRequest, LeaseLeasesRequest,
         LeaseTimeToLiveRequest, auth_client::AuthClient, lease_client::LeaseClient,

@@ -11,8 +11,8 @@ use crate::{
         rt::{self, Duration, Instant},
     },
 };
-use prost::Message as _;
 use quorate_proto::{
+    Wire as _,
     etcd::{
         RangeRequest, RangeResponse, SnapshotRequest, UNBOUNDED, WatchCreateRequest, WatchResponse,
         kv_client::KvClient, maintenance_client::MaintenanceClient,

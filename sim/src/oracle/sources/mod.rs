@@ -6,13 +6,12 @@ mod stages;
 
 use super::{AddedRule, Ledger, Rule};
 use pb::{change_sources_request::Change, client_reply::Body, client_request::Body as Ask};
-use prost::Message;
 use quorate_core::{
     command::{AddedCommand, Command},
     limits::PAGE_ITEMS,
     state::{Applied, RecordKey, State},
 };
-use quorate_proto::{v1 as pb, v2};
+use quorate_proto::{Wire, v1 as pb, v2};
 use std::collections::BTreeMap;
 
 /// All records, by what follows their folders.
@@ -27,7 +26,7 @@ struct Picture {
     is_fenced: bool,
 }
 
-fn records<M: Message + Default>(state: &State, folder: &str) -> BTreeMap<String, M> {
+fn records<M: Wire>(state: &State, folder: &str) -> BTreeMap<String, M> {
     let prefix = format!("/_frame/{folder}");
     let list =
         pb::ListRequest { prefix: prefix.clone().into(), limit: PAGE_ITEMS as u32, ..Default::default() };

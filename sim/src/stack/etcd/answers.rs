@@ -8,7 +8,6 @@ use crate::{
     oracle::{Ledger, Rule, reading::short},
     stack::World,
 };
-use prost::Message as _;
 use quorate_core::{
     command::{Command, Proposal},
     state::{ApplyContext, State},
@@ -16,6 +15,7 @@ use quorate_core::{
 };
 use quorate_net::{limits::ETCD_CATCH_UP, rt::Duration};
 use quorate_proto::{
+    Wire as _,
     etcd::{PutResponse, ResponseHeader, ResponseOp, TxnResponse, response_op},
     v1::{self as pb, client_reply::Body, keys_request::Call as Kind},
 };

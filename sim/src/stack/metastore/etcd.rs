@@ -2,9 +2,11 @@
 
 use super::keys::Keys;
 use crate::{plan::EtcdTrouble, stack::MILLISECOND};
-use prost::Message as _;
 use quorate_core::random::Rng;
-use quorate_proto::etcd::{TxnRequest, TxnResponse, request_op::Request};
+use quorate_proto::{
+    Wire as _,
+    etcd::{TxnRequest, TxnResponse, request_op::Request},
+};
 use std::ops::Range;
 use tonic::Status;
 

@@ -5,15 +5,17 @@ use crate::stack::Simulation;
 use bytes::Bytes;
 use futures::{FutureExt as _, future::BoxFuture};
 use http_body_util::{BodyExt as _, Full};
-use prost::Message as _;
 use quorate_net::{
     rt::{Listener, spawn},
     server::{PortLimits, serve_grpc},
 };
-use quorate_proto::etcd::{
-    AuthenticateResponse, LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest,
-    LeaseKeepAliveResponse, LeaseRevokeRequest, RangeRequest, TxnRequest, WatchCreateRequest, WatchRequest,
-    WatchResponse, watch_request::RequestUnion,
+use quorate_proto::{
+    Wire as _,
+    etcd::{
+        AuthenticateResponse, LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest,
+        LeaseKeepAliveResponse, LeaseRevokeRequest, RangeRequest, TxnRequest, WatchCreateRequest,
+        WatchRequest, WatchResponse, watch_request::RequestUnion,
+    },
 };
 use std::{
     convert::Infallible,

@@ -17,8 +17,7 @@ use crate::{
     types::{ExecutorId, TaskKey},
 };
 use pb::{AttemptPhase, JobState};
-use prost::Message;
-use quorate_proto::v1 as pb;
+use quorate_proto::{Wire, v1 as pb};
 use std::collections::BTreeSet;
 
 /// All attempts that an executor is to run. Job specifications are included for attempts that its reports do not show as
@@ -45,8 +44,8 @@ pub(crate) fn set(
         let specification = launched.map_err(|error| failure.replace(error)).unwrap_or_default();
         if tell {
             specifications += 1;
-            bytes += specification.as_ref().map_or(0, Message::encoded_len);
-            bytes += tables.version_tail(&key.job, task.version).map_or(0, Message::encoded_len);
+            bytes += specification.as_ref().map_or(0, Wire::encoded_len);
+            bytes += tables.version_tail(&key.job, task.version).map_or(0, Wire::encoded_len);
         }
 
         desired.push(pb::DesiredAttempt {

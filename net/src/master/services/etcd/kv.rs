@@ -9,9 +9,9 @@ use crate::{
     shared::{limits::ETCD_RETRY, rt},
 };
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use prost::Message as _;
 use quorate_core::state::Pages;
 use quorate_proto::{
+    Wire as _,
     etcd::{
         CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, PutRequest,
         PutResponse, RangeRequest, RangeResponse, RangeStreamResponse, TxnRequest, TxnResponse,

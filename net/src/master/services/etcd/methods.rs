@@ -7,8 +7,8 @@ use crate::{
 };
 use bytes::{BufMut as _, Bytes};
 use futures::{FutureExt as _, Stream, StreamExt as _, future::BoxFuture, stream};
-use prost::Message;
 use quorate_core::key_error::KeyError;
+use quorate_proto::Wire;
 use std::{sync::Arc, task::Poll};
 use tonic::Status;
 
@@ -38,14 +38,14 @@ pub(crate) fn prefix(length: usize, room: usize) -> Answer<Vec<u8>> {
 }
 
 /// Encodes a message behind its gRPC prefix.
-pub(crate) fn framed(message: &impl Message) -> Answer<Bytes> {
+pub(crate) fn framed(message: &impl Wire) -> Answer<Bytes> {
     let length = message.encoded_len();
     let mut bytes = prefix(length, length)?;
-    message.encode(&mut bytes).map_err(|error| Status::internal(error.to_string()))?;
+    message.append_to(&mut bytes);
     Ok(bytes.into())
 }
 
-fn decode<M: Message + Default>(bytes: Answer<Bytes>) -> Answer<M> {
+fn decode<M: Wire>(bytes: Answer<Bytes>) -> Answer<M> {
     M::decode(bytes?).map_err(|error| Status::invalid_argument(format!("the request: {error}")))
 }
 
@@ -59,7 +59,7 @@ async fn only(mut requests: BoxStream<Bytes>) -> Answer<Bytes> {
     }
 }
 
-fn many<M: Message>(messages: impl Stream<Item = Answer<M>> + Send + 'static) -> Reply {
+fn many<M: Wire>(messages: impl Stream<Item = Answer<M>> + Send + 'static) -> Reply {
     Reply::Many(messages.map(|message| framed(&message?)).boxed())
 }
 

@@ -34,7 +34,6 @@ use crate::{
 };
 use batches::Batches;
 use pb::{RefusalCode, RefusalReason};
-use prost::Message as _;
 use quorate_core::{
     key_error::KeyError,
     level::KEYS_LEVEL,
@@ -43,6 +42,7 @@ use quorate_core::{
     state::{Rights, State},
 };
 use quorate_proto::{
+    Wire as _,
     calls::Call,
     etcd::{LeaseKeepAliveResponse, ResponseHeader},
     v1 as pb, v2,

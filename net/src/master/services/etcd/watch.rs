@@ -17,14 +17,16 @@ use futures::{
     StreamExt as _,
     stream::{self, Fuse},
 };
-use prost::Message as _;
 use quorate_core::{
     state::Reach,
     throttle::Traffic,
     watch::{EventPieces, Polled, StreamId, UnreadValues, Watches},
 };
-use quorate_proto::etcd::{WatchRequest, WatchResponse, watch_request::RequestUnion};
 use quorate_proto::v1 as pb;
+use quorate_proto::{
+    Wire as _,
+    etcd::{WatchRequest, WatchResponse, watch_request::RequestUnion},
+};
 use std::{
     pin::Pin,
     sync::{

@@ -31,8 +31,8 @@ use crate::{
 use core::hash::{Hash, Hasher};
 use denials::{given_up, lost, other_storage};
 use quorate_proto::{
-    Wire,
     v1::{self as pb, envelope::Body},
+    wire::Wire,
 };
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -9,9 +9,7 @@ mod jobs;
 #[cfg(feature = "grpc-client")]
 mod rpc;
 mod sources;
-mod wire;
-
-pub use wire::Wire;
+pub mod wire;
 
 /// A message with these fields, written like a literal. All other fields have their defaults. It is for the messages of [`v2`], which
 /// can grow and so have no literals outside this crate.

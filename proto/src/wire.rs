@@ -46,7 +46,7 @@ impl<M: Wire> Wire for Box<M> {
 /// Implements [`Wire`]. The build script adds a call for each generated message.
 macro_rules! implement_wire {
     ($message:ty) => {
-        impl crate::Wire for $message {
+        impl crate::wire::Wire for $message {
             fn encoded_len(&self) -> usize {
                 prost::Message::encoded_len(self)
             }

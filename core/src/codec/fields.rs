@@ -10,7 +10,7 @@ use crate::{
 };
 use bytes::Bytes;
 use pb::change_users_request::Change;
-use quorate_proto::{Wire, v1 as pb, v2};
+use quorate_proto::{v1 as pb, v2, wire::Wire};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 type Decoded<T> = Result<T, CodecError>;

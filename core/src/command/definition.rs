@@ -5,7 +5,7 @@ use super::{
     options::{is_variable, selectors, with_tail},
 };
 use crate::limits::{NAME_BYTES, REPLACE_AFTER_MS};
-use quorate_proto::{Wire as _, v1 as pb, v2};
+use quorate_proto::{v1 as pb, v2, wire::Wire as _};
 
 /// The specification and the tail as the cluster keeps them for a definition.
 ///

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::limits::{DETAIL_BYTES, KEY_BYTES, NAME_BYTES, OPTION_ITEMS, SPECIFICATION_BYTES};
 use pb::{engine_change::Change, engine_request::Call};
-use quorate_proto::{Wire, v1 as pb};
+use quorate_proto::{v1 as pb, wire::Wire};
 
 /// The command for a request; `None` if the request only reads.
 pub(super) fn command(request: &pb::EngineRequest) -> Checked<Option<LogCommand>> {

@@ -9,7 +9,7 @@ use crate::{
     refuse::invalid,
 };
 use pb::JobType;
-use quorate_proto::{Wire as _, v1 as pb};
+use quorate_proto::{v1 as pb, wire::Wire as _};
 
 const PORT_NAME_BYTES: usize = 32;
 

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::limits::{ARGUMENT_BYTES, PATH_BYTES};
 use pb::{change_registry_request::Change, client_request::Body};
-use quorate_proto::{Wire, v1 as pb};
+use quorate_proto::{v1 as pb, wire::Wire};
 
 pub(crate) fn command(request: impl Into<Body>) -> LogCommand {
     LogCommand::Jobs { request: Box::new(pb::ClientRequest { body: Some(request.into()) }) }

@@ -15,7 +15,6 @@ use crate::{
 use bytes::Bytes;
 use pb::keys_request::Call;
 use quorate_proto::{
-    Wire as _,
     etcd::{
         DeleteRangeRequest, RequestOp, TxnRequest, UNBOUNDED,
         compare::{CompareResult, CompareTarget},
@@ -23,6 +22,7 @@ use quorate_proto::{
         request_op::Request,
     },
     v1 as pb, v2,
+    wire::Wire as _,
 };
 
 /// The command for a call; `None` if it only reads.

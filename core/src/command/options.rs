@@ -18,7 +18,7 @@ use crate::{
     types::JobId,
 };
 use pb::{Comparison, JobType};
-use quorate_proto::{Wire, v1 as pb};
+use quorate_proto::{v1 as pb, wire::Wire};
 use regex_lite::{Regex, RegexBuilder};
 
 /// The specification as the cluster keeps it for an applied job.

@@ -14,9 +14,9 @@ use crate::{
     types::{ExecutorId, Incarnation, NodeId, SessionId, Timestamp},
 };
 use quorate_proto::{
-    Wire as _,
     v1::{self as pb, client_request::Body},
     v2::{self, added_request::Body as BodyV2},
+    wire::Wire as _,
 };
 
 /// The most bytes that a request of this kind may have at the newest feature level.

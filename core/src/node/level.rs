@@ -10,7 +10,7 @@ use crate::{
     mark::{self, CoverageMark},
     refuse,
 };
-use quorate_proto::{Wire as _, v1 as pb};
+use quorate_proto::{v1 as pb, wire::Wire as _};
 
 impl Node {
     /// The newest level that the programs of all members support, as they said since this node started or lost the connection.

@@ -7,7 +7,7 @@ use super::wire::Request;
 use crate::command::RequestId;
 use pb::{change_users_request::Change, client_request::Body};
 use prost::Message;
-use quorate_proto::{Wire, v1 as pb, v2};
+use quorate_proto::{v1 as pb, v2, wire::Wire};
 use siphasher::sip::SipHasher13;
 
 /// A request of up to this size is encoded without an allocation.

@@ -8,9 +8,9 @@ use crate::{
     query::Query,
 };
 use quorate_proto::{
-    Wire as _,
     v1::{self as pb, client_request::Body},
     v2::{self, added_request::Body as BodyV2},
+    wire::Wire as _,
 };
 
 /// A request of either API package.

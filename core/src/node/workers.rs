@@ -9,9 +9,9 @@ use crate::{
     types::{LeaseId, Time},
 };
 use quorate_proto::{
-    Wire,
     v1::{self as pb, client_reply::Body},
     v2,
+    wire::Wire,
 };
 
 /// A subtask's last report, and its progress.

@@ -5,7 +5,7 @@ use crate::{
     mark::{self, CoverageMark},
     refuse::invalid,
 };
-use quorate_proto::{Wire, v1 as pb};
+use quorate_proto::{v1 as pb, wire::Wire};
 
 /// How much more fits on a page.
 pub(crate) struct Page {

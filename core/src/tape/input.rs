@@ -9,7 +9,7 @@ use crate::{
     types::{CallKey, Index, NodeId, Now, RequestKey, Term, Time, WriteId},
 };
 use bytes::{BufMut, Bytes};
-use quorate_proto::Wire;
+use quorate_proto::wire::Wire;
 
 /// Numbers of inputs. Append only.
 mod tag {

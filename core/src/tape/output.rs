@@ -5,7 +5,7 @@ use crate::{
     contract::{LogPosition, NodeOutput, Output, Write},
 };
 use bytes::BufMut;
-use quorate_proto::Wire;
+use quorate_proto::wire::Wire;
 
 /// Numbers of outputs. Append only.
 mod tag {

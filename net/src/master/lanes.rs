@@ -21,9 +21,9 @@ use quorate_core::{
     types::RequestKey,
 };
 use quorate_proto::{
-    Wire,
     v1::{self as pb, client_reply, client_request, envelope},
     v2,
+    wire::Wire,
 };
 use std::sync::Arc;
 

@@ -1,6 +1,6 @@
 //! Requests and peers' messages of either package, on their way between the ports and the driver.
 
-use quorate_proto::{Wire as _, v1 as pb, v2};
+use quorate_proto::{v1 as pb, v2, wire::Wire as _};
 
 /// A client's request.
 #[derive(Debug)]

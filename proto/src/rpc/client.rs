@@ -1,7 +1,7 @@
 //! Makes a unary call.
 
 use super::{Encoded, undecodable};
-use crate::Wire;
+use crate::wire::Wire;
 use bytes::Bytes;
 use std::mem;
 use tonic::{

@@ -6,7 +6,7 @@ pub(crate) mod client;
 pub(crate) mod server;
 pub(crate) mod streams;
 
-use crate::Wire;
+use crate::wire::Wire;
 use bytes::{Buf as _, BufMut as _, Bytes};
 use prost::DecodeError;
 use tonic::{

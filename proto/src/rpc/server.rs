@@ -3,7 +3,7 @@
 //! [`unary`] and [`server_streaming`] are compiled for every method, so they do as little as possible.
 
 use super::{Encoded, encode, undecodable};
-use crate::Wire;
+use crate::wire::Wire;
 use bytes::Bytes;
 use std::{
     convert::Infallible,

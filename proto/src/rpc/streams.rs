@@ -1,7 +1,7 @@
 //! The codec of the methods that expose a typed `tonic::Streaming`.
 
 use super::undecodable;
-use crate::Wire;
+use crate::wire::Wire;
 use bytes::{Buf as _, BufMut as _};
 use std::marker::PhantomData;
 use tonic::{

@@ -3,7 +3,7 @@
 
 use bytes::{Buf as _, Bytes};
 use prost::DecodeError;
-use quorate_proto::{Wire, v1 as pb, v2};
+use quorate_proto::{v1 as pb, v2, wire::Wire};
 
 /// The first byte of a message of `quorate.v2`. No protobuf message begins with it, because no field has the number 0.
 const ADDED: u8 = 0;

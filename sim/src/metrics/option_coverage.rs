@@ -36,7 +36,7 @@ pub(crate) struct Options {
 }
 
 /// Notes a request that has reached a master, if anybody asks.
-pub(crate) fn note_request(message: &str, request: &impl quorate_proto::Wire) {
+pub(crate) fn note_request(message: &str, request: &impl quorate_proto::wire::Wire) {
     USED.with_borrow_mut(|used| {
         if let Some(used) = used {
             used.add_message(message, request.encode_to_vec().into());

@@ -382,7 +382,7 @@ fn check_rest(ledger: &mut Ledger, state: &State, id: &JobId, job: &pb::Job) {
 
 /// A record of the catalog, or a tail of one, that only feature level 10 has.
 fn catalog_left(state: &State) -> Option<&'static str> {
-    fn has_tail<Tail: quorate_proto::Wire + Default + PartialEq>(
+    fn has_tail<Tail: quorate_proto::wire::Wire + Default + PartialEq>(
         state: &State,
         prefix: &'static str,
     ) -> bool {

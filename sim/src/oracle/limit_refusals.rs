@@ -13,7 +13,7 @@ use quorate_core::{
     state::State,
     types::Index,
 };
-use quorate_proto::{Wire, v1 as pb};
+use quorate_proto::{v1 as pb, wire::Wire};
 
 /// An entry holds more than the request that it was made of: by so much at most.
 const ENTRY_MORE: usize = 1_024;

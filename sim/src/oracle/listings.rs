@@ -9,7 +9,7 @@ use super::{
 use core::fmt::Debug;
 use pb::{client_reply::Body, client_request::Body as Ask};
 use quorate_core::state::State;
-use quorate_proto::{Wire, v1 as pb};
+use quorate_proto::{v1 as pb, wire::Wire};
 
 /// `Err`: what the records say instead.
 type Verdict = Result<(), String>;

@@ -8,7 +8,7 @@ use quorate_core::{
     limits::{JOBS_SCANNED, PAGE_BYTES, PAGE_ITEMS, PAGE_ITEMS_DEFAULT, piece},
     state::State,
 };
-use quorate_proto::{Wire, v1 as pb, v2};
+use quorate_proto::{v1 as pb, v2, wire::Wire};
 use std::collections::BTreeMap;
 
 const DRAINED: &[u8] = b"/_frame/drained/";

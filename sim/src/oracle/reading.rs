@@ -3,10 +3,10 @@
 use bytes::Bytes;
 use quorate_core::state::{RecordKey, State};
 use quorate_proto::{
-    Wire,
     v1::{
         self as pb, JobState, change_users_request::Change, client_reply::Body, client_request::Body as Ask,
     },
+    wire::Wire,
 };
 use std::fmt::Debug;
 

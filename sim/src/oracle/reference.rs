@@ -21,9 +21,10 @@ use quorate_core::{
     types::{AttemptId, Index, LeaseId, SessionId, Term},
 };
 use quorate_proto::{
-    Wire as _, message,
+    message,
     v1::{self as pb, client_reply::Body},
     v2,
+    wire::Wire as _,
 };
 use std::collections::{BTreeMap, BTreeSet};
 

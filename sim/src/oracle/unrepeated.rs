@@ -2,8 +2,8 @@
 
 use super::{AddedRule, Ledger};
 use quorate_proto::{
-    Wire as _,
     v1::{KeysRequest, keys_request::Call},
+    wire::Wire as _,
 };
 use std::collections::BTreeMap;
 

@@ -20,9 +20,9 @@ use quorate_core::{
     types::{AttemptId, CallKey, ExecutorId, Index, LeaseId, RequestKey, Time},
 };
 use quorate_proto::{
-    Wire,
     v1::{self as pb, client_reply::Body, client_request::Body as Ask},
     v2,
+    wire::Wire,
 };
 use std::time::Duration;
 

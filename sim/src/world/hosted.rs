@@ -26,7 +26,7 @@ use quorate_core::{
     offer,
     types::{AttemptId, ClusterTime, RequestKey},
 };
-use quorate_proto::{Wire, v1 as pb};
+use quorate_proto::{v1 as pb, wire::Wire};
 use std::collections::BTreeSet;
 
 /// The keys of the broker's requests begin here, above those of the agent.

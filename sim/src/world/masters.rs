@@ -26,9 +26,9 @@ use quorate_core::{
     types::{Index, NodeId, RequestKey, Term},
 };
 use quorate_proto::{
-    Wire,
     v1::{self as pb, client_reply::Body, envelope::Body as Peer},
     v2,
+    wire::Wire,
 };
 
 fn lane_number(lane: Lane) -> u8 {

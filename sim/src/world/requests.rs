@@ -24,9 +24,9 @@ use quorate_core::{
     types::{CallKey, ExecutorId, Index, JobId, LeaseId, RequestKey, SessionId, TaskKey},
 };
 use quorate_proto::{
-    Wire,
     v1::{self as pb, client_reply::Body, client_request::Body as Ask, executor_call::Body as Call},
     v2,
+    wire::Wire,
 };
 
 /// The time limit for the answer to a call.

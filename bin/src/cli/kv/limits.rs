@@ -10,7 +10,7 @@ use crate::{
 use clap::Args;
 use pb::key_limits::History;
 use quorate_core::{limits::TXN_OPERATIONS, state::RecordKey};
-use quorate_proto::{Wire as _, v1 as pb};
+use quorate_proto::{v1 as pb, wire::Wire as _};
 use serde_json::json;
 use std::time::Duration;
 

@@ -11,7 +11,7 @@ use crate::{
 };
 use bytes::Bytes;
 use pb::{change_users_request::Change, client_reply::Body, new_limits::Of};
-use quorate_proto::{Wire as _, etcd::Permission, v1 as pb};
+use quorate_proto::{etcd::Permission, v1 as pb, wire::Wire as _};
 
 type Done = Result<(), pb::Refusal>;
 

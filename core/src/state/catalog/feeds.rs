@@ -16,7 +16,7 @@ use crate::{
 };
 use core::ops::Bound::{Excluded, Unbounded};
 use pb::{Feed, client_reply::Body, feed_message};
-use quorate_proto::{Wire as _, v1 as pb};
+use quorate_proto::{v1 as pb, wire::Wire as _};
 use std::sync::Arc;
 
 /// A position is its entry's index times this, plus a smaller number. So a restored cluster, which skips indexes, repeats none.

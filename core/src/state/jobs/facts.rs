@@ -5,7 +5,7 @@ use crate::{
     types::{ClusterTime, Epoch, ExecutorId},
 };
 use core::{ops::Deref, time::Duration};
-use quorate_proto::{Wire as _, v1 as pb, v2};
+use quorate_proto::{v1 as pb, v2, wire::Wire as _};
 use std::sync::{Arc, LazyLock};
 
 pub(crate) type Task = Stored<pb::Task, TaskFacts>;

@@ -29,7 +29,7 @@ use crate::{
 };
 use core::time::Duration;
 use pb::{JobState, JobType, client_reply::Body};
-use quorate_proto::{Wire, v1 as pb, v2};
+use quorate_proto::{v1 as pb, v2, wire::Wire};
 
 /// Which jobs a list includes.
 struct Filter {

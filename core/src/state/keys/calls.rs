@@ -20,9 +20,9 @@ use crate::{
 };
 use pb::{client_reply::Body, keys_reply::Answer, keys_request::Call};
 use quorate_proto::{
-    Wire as _,
     etcd::{TxnRequest, TxnResponse, request_op::Request, response_op::Response},
     v1 as pb,
+    wire::Wire as _,
 };
 
 /// Carries out one call.

@@ -15,7 +15,7 @@ use crate::{
     refuse::{exhausted, not_found, precondition},
     trace::ClusterEvent,
 };
-use quorate_proto::{Wire as _, v1 as pb, v2};
+use quorate_proto::{v1 as pb, v2, wire::Wire as _};
 
 /// What the leader has last heard of a subtask from its worker.
 #[derive(Clone, Copy)]

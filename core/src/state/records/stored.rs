@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use core::ops::{Deref, DerefMut};
-use quorate_proto::Wire;
+use quorate_proto::wire::Wire;
 
 /// How a record becomes bytes, and bytes a record.
 pub(crate) trait Coded: Sized {

@@ -13,7 +13,7 @@ use crate::{
 };
 use bytes::Bytes;
 use imbl::OrdMap;
-use quorate_proto::{Wire, message, v1 as pb, v2};
+use quorate_proto::{message, v1 as pb, v2, wire::Wire};
 
 /// One client's session.
 #[derive(Clone, Debug, PartialEq, Eq)]

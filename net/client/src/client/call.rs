@@ -15,12 +15,12 @@ use crate::{
 };
 use quorate_base::limits::REQUEST_BYTES;
 use quorate_proto::{
-    Wire,
     v1::{
         self as pb, client_reply::Body as Reply, client_request::Body as Ask, cluster_client::ClusterClient,
         sessions_client::SessionsClient,
     },
     v2::{self, full_request::Request},
+    wire::Wire,
 };
 use std::sync::{Arc, Weak};
 use tonic::Status;

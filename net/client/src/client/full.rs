@@ -13,10 +13,10 @@ use crate::{
     rt::{self, Duration, Instant},
 };
 use quorate_proto::{
-    Wire as _,
     calls::AddedCall,
     v1::{self as pb, client_request::Body as Ask},
     v2::{self, added_request::Body, full_request::Request},
+    wire::Wire as _,
 };
 
 impl Client {

@@ -8,13 +8,13 @@ use crate::{
 use bytes::Bytes;
 use quorate_base::level::LEVEL_KEY;
 use quorate_proto::{
-    Wire as _,
     calls::Call,
     v1::{
         self as pb, client_reply::Body as Reply, client_request::Body as Ask, cluster_client::ClusterClient,
         compare_and_set_request,
     },
     v2::{self, doctor_client::DoctorClient},
+    wire::Wire as _,
 };
 
 /// The prefix of the keys that hold alarms.

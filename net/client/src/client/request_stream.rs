@@ -13,11 +13,11 @@ use futures::{
     stream::{self, BoxStream},
 };
 use quorate_proto::{
-    Wire,
     v1::{
         self as pb, client_reply::Body as Reply, client_request::Body as Ask, requests_client::RequestsClient,
     },
     v2::{self, calls_client::CallsClient},
+    wire::Wire,
 };
 use std::{
     collections::{BTreeMap, VecDeque},

@@ -1,7 +1,7 @@
 //! The bytes of a batch between masters. They are those of tonic's codec, which calls into its buffer for each byte of a number.
 
 use bytes::{Buf as _, BufMut as _};
-use quorate_proto::{Wire as _, v2::PeerBatch};
+use quorate_proto::{v2::PeerBatch, wire::Wire as _};
 use tonic::{
     Status,
     codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder},

@@ -169,7 +169,7 @@ impl Link {
             let batches = stream::unfold(way, move |(outbox, work)| async move {
                 let batch = outbox.next_batch().await;
                 work.peer_batch(outbox::count(&batch));
-                work.peer(peer, |it| it.sent_bytes += quorate_proto::Wire::encoded_len(&batch) as u64);
+                work.peer(peer, |it| it.sent_bytes += quorate_proto::wire::Wire::encoded_len(&batch) as u64);
                 Some((batch, (outbox, work)))
             });
 

@@ -12,8 +12,8 @@ use crate::{
 };
 use quorate_core::state::RecordKey;
 use quorate_proto::{
-    Wire as _,
     v1::{self as pb, client_reply::Body as Reply, client_request::Body as Ask},
+    wire::Wire as _,
 };
 use std::sync::Arc;
 

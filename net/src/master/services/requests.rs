@@ -16,9 +16,9 @@ use bytes::Bytes;
 use futures::{Stream, StreamExt, TryStreamExt as _, stream};
 use quorate_core::{node::Refused, throttle::Traffic, types::RequestKey};
 use quorate_proto::{
-    Wire,
     v1::{self as pb, client_reply::Body as Reply, client_request::Body as Ask, requests_server::Requests},
     v2::{self, calls_server::Calls},
+    wire::Wire,
 };
 use std::{
     collections::BTreeMap,

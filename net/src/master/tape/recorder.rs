@@ -12,7 +12,7 @@ use quorate_core::{
     trace::AddedEvent,
     types::Now,
 };
-use quorate_proto::Wire;
+use quorate_proto::wire::Wire;
 use std::{
     io::{self, BufWriter, Write},
     path::PathBuf,

@@ -25,12 +25,12 @@ use compat::Mark;
 use futures::{StreamExt as _, TryFutureExt as _, TryStreamExt as _, stream};
 use quorate_core::{key_error::KeyError, limits::REQUEST_BYTES};
 use quorate_proto::{
-    Wire as _,
     etcd::{
         AuthRoleListRequest, AuthUserListRequest, KeyValue, LeaseGrantRequest, LeaseLeasesRequest,
         LeaseTimeToLiveRequest, auth_client::AuthClient, lease_client::LeaseClient,
     },
     v1 as pb,
+    wire::Wire as _,
 };
 use source::{Source, counting, range};
 use std::{collections::BTreeSet, io, pin::pin};

@@ -12,12 +12,12 @@ use crate::{
     },
 };
 use quorate_proto::{
-    Wire as _,
     etcd::{
         RangeRequest, RangeResponse, SnapshotRequest, UNBOUNDED, WatchCreateRequest, WatchResponse,
         kv_client::KvClient, maintenance_client::MaintenanceClient,
     },
     v1::RefusalCode,
+    wire::Wire as _,
 };
 use std::{
     io,

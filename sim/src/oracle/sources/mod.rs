@@ -11,7 +11,7 @@ use quorate_core::{
     limits::PAGE_ITEMS,
     state::{Applied, RecordKey, State},
 };
-use quorate_proto::{Wire, v1 as pb, v2};
+use quorate_proto::{v1 as pb, v2, wire::Wire};
 use std::collections::BTreeMap;
 
 /// All records, by what follows their folders.

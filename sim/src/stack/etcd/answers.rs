@@ -15,9 +15,9 @@ use quorate_core::{
 };
 use quorate_net::{limits::ETCD_CATCH_UP, rt::Duration};
 use quorate_proto::{
-    Wire as _,
     etcd::{PutResponse, ResponseHeader, ResponseOp, TxnResponse, response_op},
     v1::{self as pb, client_reply::Body, keys_request::Call as Kind},
+    wire::Wire as _,
 };
 use std::collections::BTreeMap;
 use tonic::Status;

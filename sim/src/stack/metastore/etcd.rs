@@ -4,8 +4,8 @@ use super::keys::Keys;
 use crate::{plan::EtcdTrouble, stack::MILLISECOND};
 use quorate_core::random::Rng;
 use quorate_proto::{
-    Wire as _,
     etcd::{TxnRequest, TxnResponse, request_op::Request},
+    wire::Wire as _,
 };
 use std::ops::Range;
 use tonic::Status;

@@ -10,12 +10,12 @@ use quorate_net::{
     server::{PortLimits, serve_grpc},
 };
 use quorate_proto::{
-    Wire as _,
     etcd::{
         AuthenticateResponse, LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest,
         LeaseKeepAliveResponse, LeaseRevokeRequest, RangeRequest, TxnRequest, WatchCreateRequest,
         WatchRequest, WatchResponse, watch_request::RequestUnion,
     },
+    wire::Wire as _,
 };
 use std::{
     convert::Infallible,

@@ -17,7 +17,7 @@ use crate::{
     types::{ExecutorId, TaskKey},
 };
 use pb::{AttemptPhase, JobState};
-use quorate_proto::{Wire, v1 as pb};
+use quorate_proto::{v1 as pb, wire::Wire};
 use std::collections::BTreeSet;
 
 /// All attempts that an executor is to run. Job specifications are included for attempts that its reports do not show as

@@ -12,7 +12,7 @@ use crate::{
     types::{ExecutorId, Incarnation, JobId, TaskKey},
 };
 use pb::{AttemptPhase, TaskState};
-use quorate_proto::{Wire, v1 as pb};
+use quorate_proto::{v1 as pb, wire::Wire};
 
 /// Applies an executor's reports. Returns false, and ignores them, if they come from another run of the executor.
 pub(crate) fn apply(

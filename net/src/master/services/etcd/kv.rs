@@ -11,13 +11,13 @@ use crate::{
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use quorate_core::state::Pages;
 use quorate_proto::{
-    Wire as _,
     etcd::{
         CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, PutRequest,
         PutResponse, RangeRequest, RangeResponse, RangeStreamResponse, TxnRequest, TxnResponse,
         response_op::Response,
     },
     v1 as pb,
+    wire::Wire as _,
 };
 use std::sync::Arc;
 use tonic::Status;

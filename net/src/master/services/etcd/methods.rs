@@ -8,7 +8,7 @@ use crate::{
 use bytes::{BufMut as _, Bytes};
 use futures::{FutureExt as _, Stream, StreamExt as _, future::BoxFuture, stream};
 use quorate_core::key_error::KeyError;
-use quorate_proto::Wire;
+use quorate_proto::wire::Wire;
 use std::{sync::Arc, task::Poll};
 use tonic::Status;
 

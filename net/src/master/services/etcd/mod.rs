@@ -42,10 +42,10 @@ use quorate_core::{
     state::{Rights, State},
 };
 use quorate_proto::{
-    Wire as _,
     calls::Call,
     etcd::{LeaseKeepAliveResponse, ResponseHeader},
     v1 as pb, v2,
+    wire::Wire as _,
 };
 use std::sync::{
     Arc, OnceLock,

@@ -24,8 +24,8 @@ use quorate_core::{
 };
 use quorate_proto::v1 as pb;
 use quorate_proto::{
-    Wire as _,
     etcd::{WatchRequest, WatchResponse, watch_request::RequestUnion},
+    wire::Wire as _,
 };
 use std::{
     pin::Pin,

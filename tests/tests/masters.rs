@@ -207,7 +207,7 @@ fn a_follower_far_behind_catches_up_while_clients_write() {
     const LARGE: usize = 8;
     let mut cluster = Cluster::prepare(Options::default());
     for id in cluster.ids() {
-        for word in ["--snapshot-entries", "20", "--snapshot-rate", "1MiB"] {
+        for word in ["--snapshot-entries", "10", "--snapshot-rate", "1MiB"] {
             cluster.master(id).argument(word);
         }
     }
@@ -220,13 +220,13 @@ fn a_follower_far_behind_catches_up_while_clients_write() {
         cluster.cli().run_with(&["kv", "put", &format!("large/{number}"), "-"], value.as_bytes()).ok();
     }
     let writer = Writer::start(&cluster, "w");
-    writer.wait_more(100, SOON);
+    writer.wait_more(50, SOON);
     let begun = writer.count();
     cluster.master(id).start();
     cluster.wait_caught_up(id);
     let meanwhile = writer.count() - begun;
-    // Every forty puts would have replaced the snapshot that was being sent.
-    assert!(meanwhile > 2 * 40, "only {meanwhile} puts while it caught up");
+    // Every twenty puts would have replaced the snapshot that was being sent.
+    assert!(meanwhile > 2 * 20, "only {meanwhile} puts while it caught up");
     let log = cluster.master_log(id);
     assert_eq!(log.matches("took a peer's snapshot in").count(), 1, "{log}");
     let written = writer.stop();

@@ -23,7 +23,7 @@ mod waits;
 
 use crate::{
     entry::Voters,
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     raft::{membership::Membership, quorum::Decision},
     state::Members,
     types::{Index, NodeId, StorageId, Term},
@@ -184,7 +184,7 @@ impl Identity {
     pub fn follow(&mut self, members: &Members) -> Option<BTreeSet<NodeId>> {
         if members.get(self.node).is_none_or(|own| own.storage != self.storage.0) {
             self.removed |= removed::gives_up(&members.record(), self.node, self.storage);
-            mark::hit(CoverageMark::IdentityOlder);
+            mark::reach(CodePath::IdentityOlder);
             return None;
         }
 
@@ -193,7 +193,7 @@ impl Identity {
         self.carried = storages;
 
         // A peer may already have named newer members.
-        mark::hit_if(members.index() < self.members_at, CoverageMark::IdentityToldNewer);
+        mark::reach_if(members.index() < self.members_at, CodePath::IdentityToldNewer);
         if members.index() >= self.members_at {
             self.count_on(members);
         }
@@ -210,7 +210,7 @@ impl Identity {
 
         let Ok(members) = Members::from_record(record) else { return };
         if members.get(self.node).is_some_and(|own| own.storage == self.storage.0) {
-            mark::hit(CoverageMark::IdentityTold);
+            mark::reach(CodePath::IdentityTold);
             self.count_on(&members);
         }
     }
@@ -262,7 +262,7 @@ impl Identity {
     #[must_use]
     pub fn counts(&self, from: NodeId, storage: StorageId) -> bool {
         let known = self.carried.get(&from).is_none_or(|kept| *kept == storage);
-        mark::hit_if(!known, CoverageMark::IdentityDoesNotCount);
+        mark::reach_if(!known, CodePath::IdentityDoesNotCount);
         known
     }
 
@@ -286,14 +286,14 @@ impl Identity {
     pub fn decide(&mut self) -> Verdict {
         match self.standing {
             DirectoryStatus::Fresh if !self.joins && self.has_heard_all() => {
-                mark::hit(CoverageMark::IdentityBegins);
+                mark::reach(CodePath::IdentityBegins);
                 let EmptyPeers { this_round: newer, last_round: older } = &self.empty;
                 let mut voters: Voters = older.iter().chain(newer).map(|(node, id)| (*node, *id)).collect();
                 voters.insert(self.node, self.storage);
                 self.adopt(voters)
             }
             DirectoryStatus::Greeting if self.caught_up && self.is_greeted() => {
-                mark::hit(CoverageMark::IdentityReturns);
+                mark::reach(CodePath::IdentityReturns);
                 self.standing = DirectoryStatus::Member;
                 Verdict::Join
             }
@@ -343,7 +343,7 @@ impl Identity {
     fn deny(&mut self, message: String) -> Verdict {
         // The peer may not know yet that this directory was added, or replaces another one.
         if self.joins && self.standing == DirectoryStatus::Fresh {
-            mark::hit(CoverageMark::IdentityWaits);
+            mark::reach(CodePath::IdentityWaits);
             self.told = Some(message);
             return Verdict::Nothing;
         }
@@ -420,7 +420,7 @@ impl Identity {
     pub fn correction(&self, from: NodeId, denial: &pb::Denied) -> Option<Body> {
         let current = self.standing == DirectoryStatus::Member && denial.storage == self.storage.0;
         let corrects = current && denial.members_index < self.members_at;
-        mark::hit_if(corrects, CoverageMark::IdentityCorrects);
+        mark::reach_if(corrects, CodePath::IdentityCorrects);
         corrects.then(|| self.hello(from, false))
     }
 
@@ -447,11 +447,11 @@ impl Identity {
                 Ok(())
             }
             Some(&kept) => {
-                mark::hit(CoverageMark::IdentityOtherStorage);
+                mark::reach(CodePath::IdentityOtherStorage);
                 Err(Some(Box::new(other_storage(from, storage, kept, self.members_at))))
             }
             None if self.given_up.contains(&(from, storage)) => {
-                mark::hit(CoverageMark::IdentityGivenUp);
+                mark::reach(CodePath::IdentityGivenUp);
                 Err(Some(Box::new(given_up(from, storage, self.members_at))))
             }
             None if self.voters.is_empty() && self.members.contains(&from) => Ok(()),
@@ -465,7 +465,7 @@ impl Identity {
     fn admit_unknown(&self, from: NodeId, is_handshake: bool) -> Result<(), Option<Box<Body>>> {
         let asks = match self.standing {
             DirectoryStatus::Member => {
-                mark::hit(CoverageMark::IdentityUnknownHeard);
+                mark::reach(CodePath::IdentityUnknownHeard);
                 return Ok(());
             }
             DirectoryStatus::Greeting => true,
@@ -476,7 +476,7 @@ impl Identity {
             (false, _) => Err(None),
             (true, true) => Ok(()),
             (true, false) => {
-                mark::hit(CoverageMark::IdentityUnknownAsked);
+                mark::reach(CodePath::IdentityUnknownAsked);
                 Err(Some(Box::new(self.hello(from, true))))
             }
         }
@@ -510,7 +510,7 @@ impl Identity {
 
         let verdict = match self.standing {
             DirectoryStatus::Fresh if hello.empty && hello.joins => {
-                mark::hit(CoverageMark::IdentityJoinerEmpty);
+                mark::reach(CodePath::IdentityJoinerEmpty);
                 Verdict::Nothing
             }
             DirectoryStatus::Fresh if hello.empty => {
@@ -523,7 +523,7 @@ impl Identity {
                 self.heard_seen(from, hello, held)
             }
             DirectoryStatus::Greeting | DirectoryStatus::Member | DirectoryStatus::Denied(_) => {
-                mark::hit_if(hello.empty, CoverageMark::IdentityEmptyPeer);
+                mark::reach_if(hello.empty, CodePath::IdentityEmptyPeer);
                 Verdict::Nothing
             }
         };
@@ -540,13 +540,13 @@ impl Identity {
         match voters.get(&self.node) {
             None if self.joins => self.deny(format!("node {from} does not know node {}: add it", self.node)),
             Some(&kept) if kept == self.storage && (self.joins || self.is_founder(&voters, hello)) => {
-                mark::hit(CoverageMark::IdentityLate);
+                mark::reach(CodePath::IdentityLate);
                 let verdict = self.adopt(voters);
                 self.learn(hello);
                 verdict
             }
             Some(&kept) if kept != self.storage => {
-                mark::hit(CoverageMark::IdentityLost);
+                mark::reach(CodePath::IdentityLost);
                 self.deny(lost(self.node, from, kept, self.storage))
             }
             // A peer that has just restarted does not know yet whether the members have changed since the cluster was founded.
@@ -562,7 +562,7 @@ impl Identity {
                 Verdict::Nothing
             }
             Some(_) if !self.joins && hello.membership.as_ref().is_some_and(|it| it.changes > 0) => {
-                mark::hit(CoverageMark::IdentityMustJoin);
+                mark::reach(CodePath::IdentityMustJoin);
                 self.deny(format!(
                     "node {from} is of a cluster whose members have changed: start this node so that it joins"
                 ))
@@ -594,7 +594,7 @@ impl Identity {
 
         let lost = own && (seen_term, seen_index) > (term, index);
         if lost {
-            mark::hit(CoverageMark::IdentityWentBack);
+            mark::reach(CodePath::IdentityWentBack);
             return self.deny(format!(
                 "the data directory went back in time: node {from} has seen it acknowledge index {seen_index} in \
                  term {seen_term}, and it holds index {index} in term {term}; replace the member"
@@ -611,11 +611,11 @@ impl Identity {
     /// no part then; any other raises an alarm.
     pub fn denied_heard(&mut self, from: NodeId, denial: &pb::Denied) -> Verdict {
         if matches!(self.standing, DirectoryStatus::Denied(_)) || denial.storage != self.storage.0 {
-            mark::hit(CoverageMark::IdentityDeniedAgain);
+            mark::reach(CodePath::IdentityDeniedAgain);
             return Verdict::Nothing;
         }
 
-        mark::hit(CoverageMark::IdentityDenied);
+        mark::reach(CodePath::IdentityDenied);
         if self.standing == DirectoryStatus::Fresh {
             return self.deny(denial.message.clone());
         }

@@ -599,13 +599,13 @@ async fn the_stream_of_calls_refuses_single_requests_and_goes_on() {
 #[cfg(feature = "fault-points")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_diverged_master_starts_again_only_when_an_operator_allows_it() {
-    use quorate_core::{limits::CHECKPOINT_ENTRIES, point::Failpoint};
+    use quorate_core::{limits::CHECKPOINT_ENTRIES, point::FaultPoint};
     use quorate_net::{ServerError, storage::OpenError};
     let mut cluster = Cluster::start("differs").await;
     let client = cluster.client();
     let leader = cluster.leader(&client).await;
     let wrong = *cluster.nodes.keys().find(|node| **node != leader).unwrap();
-    assert!(cluster.nodes[&wrong].handle().fault_point(Failpoint::HashWrong, 1).await);
+    assert!(cluster.nodes[&wrong].handle().set_fault_point(FaultPoint::HashWrong, 1).await);
     let mark = cluster.directory.join(wrong.to_string()).join("differs");
     for number in 0.. {
         assert!(number < 20 * CHECKPOINT_ENTRIES, "nobody compares them");

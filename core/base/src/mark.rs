@@ -1,24 +1,50 @@
-//! Coverage marks: places that a good simulation must reach. Each is named here once. A place that no seed has reached is a gap
-//! of the simulator, and `cargo sim marks` lists it.
+//! Coverage marks: code paths that a good simulation must reach. Each is named here once. A path that no seed
+//! has reached is a gap in the simulator, and `cargo sim marks` lists it.
 //!
-//! Marks are counted only with the feature `marks`, which no shipped build has: without it, [`hit`] does nothing.
+//! To add a mark, append a row to the table, and call [`reach`] on the path. Marks are counted only with the
+//! feature `marks`, which no shipped build has: without it, [`reach`] does nothing.
 
-/// Declares the marks: a name, and in words what was reached.
+mod released;
+
+#[cfg(feature = "marks")]
+pub use released::{Counts, take};
+pub use released::{CoverageMark, CoverageMark as Mark, hit, hit_if, hit_when};
+
+/// Declares [`CodePath`] from all rows, and the frozen [`CoverageMark`] from the rows above `[open]`.
 macro_rules! marks {
-    ($($name:ident = $text:literal,)*) => {
-        /// A place that a good simulation must reach.
+    ($($old:ident = $old_text:literal,)* [open] $($name:ident = $text:literal,)*) => {
+        /// A coverage mark: a code path that a good simulation must reach.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        #[non_exhaustive]
         #[allow(missing_docs, reason = "the text that is printed says it")]
-        pub enum CoverageMark { $($name,)* }
+        pub enum CodePath { $($old,)* $($name,)* }
 
-        impl CoverageMark {
+        impl CodePath {
             /// All marks.
-            pub const ALL: &'static [Self] = &[$(Self::$name,)*];
+            pub const ALL: &'static [Self] = &[$(Self::$old,)* $(Self::$name,)*];
 
-            /// What was reached.
+            /// What happens on this path. Reports identify the mark by this text.
             #[must_use]
-            pub const fn text(self) -> &'static str {
-                match self { $(Self::$name => $text,)* }
+            pub fn text(self) -> &'static str {
+                match self { $(Self::$old => $old_text,)* $(Self::$name => $text,)* }
+            }
+        }
+
+        mod frozen {
+            /// The marks of release 0.4.0. Each converts into the [`CodePath`](super::CodePath) of the same name.
+            #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+            #[allow(missing_docs, reason = "the text that is printed says it")]
+            pub enum CoverageMark { $($old,)* }
+
+            impl CoverageMark {
+                /// All marks of this enum.
+                pub const ALL: &'static [Self] = &[$(Self::$old,)*];
+
+                /// What was reached.
+                #[must_use]
+                pub const fn text(self) -> &'static str {
+                    match self { $(Self::$old => $old_text,)* }
+                }
             }
         }
     };
@@ -362,62 +388,82 @@ marks! {
     Preempted = "state: a running task is preempted",
     PreemptedSeveral = "state: one task preempts several",
     ClaimNeedless = "state: a task that has preempted others finds room elsewhere first",
-}
 
-/// How often each mark was hit, in the order of [`CoverageMark::ALL`].
-#[cfg(feature = "marks")]
-pub type Counts = [u64; CoverageMark::ALL.len()];
+    // The rows above are released, and must not change. Add new rows at the end.
+    [open]
+}
 
 #[cfg(feature = "marks")]
 mod counting {
-    use super::{Counts, CoverageMark};
-    use core::cell::Cell;
+    use super::CodePath;
+    use core::cell::{Cell, RefCell};
+    use std::collections::BTreeMap;
 
     // A run of the simulator stays on one thread, so that its counts are its own.
     thread_local! {
-        static COUNTS: [Cell<u64>; CoverageMark::ALL.len()] = const { [const { Cell::new(0) }; CoverageMark::ALL.len()] };
+        static COUNTS: [Cell<u64>; CodePath::ALL.len()] = const { [const { Cell::new(0) }; CodePath::ALL.len()] };
+        static BY_TEXT: RefCell<BTreeMap<&'static str, u64>> = const { RefCell::new(BTreeMap::new()) };
     }
 
-    /// Counts that the place of a mark was reached.
+    /// Counts that a code path was reached.
     #[inline]
-    pub fn hit(mark: CoverageMark) {
+    pub fn reach(path: CodePath) {
         COUNTS.with(|counts| {
-            let count = &counts[mark as usize];
+            let count = &counts[path as usize];
             count.set(count.get() + 1);
         });
     }
 
-    /// Returns the counts of this thread, and resets them.
+    /// Counts a mark that has no row in this table, because the row of a fault point declares it.
+    #[allow(dead_code, reason = "only the open rows of the fault points call it")]
+    pub(crate) fn reach_text(text: &'static str) {
+        BY_TEXT.with_borrow_mut(|counts| *counts.entry(text).or_default() += 1);
+    }
+
+    /// Returns this thread's count of one mark, and resets it.
+    pub(super) fn take_count(path: CodePath) -> u64 {
+        COUNTS.with(|counts| counts[path as usize].take())
+    }
+
+    /// Returns how often this thread has reached each mark, by its text, and resets the counts. Marks that
+    /// were not reached are left out.
     #[must_use]
-    pub fn take() -> Counts {
-        COUNTS.with(|counts| core::array::from_fn(|place| counts[place].take()))
+    pub fn take_reached() -> BTreeMap<&'static str, u64> {
+        let counts = CodePath::ALL.iter().map(|path| (path.text(), take_count(*path)));
+        let mut reached = BY_TEXT.take();
+        reached.extend(counts.filter(|(_, count)| *count > 0));
+        reached
     }
 }
 
 #[cfg(feature = "marks")]
-pub use counting::{hit, take};
+#[allow(unused_imports, reason = "only the open rows of the fault points call it")]
+pub(crate) use counting::reach_text;
+#[cfg(feature = "marks")]
+pub use counting::{reach, take_reached};
 
 /// Does nothing, because marks are counted only with the feature `marks`.
 #[cfg(not(feature = "marks"))]
 #[inline(always)]
-pub const fn hit(_: CoverageMark) {}
+pub fn reach(_: CodePath) {}
+
+#[cfg(not(feature = "marks"))]
+#[allow(dead_code, reason = "only the open rows of the fault points call it")]
+pub(crate) const fn reach_text(_: &'static str) {}
 
 /// Counts a mark if the condition holds.
 #[inline(always)]
-pub fn hit_if(condition: bool, mark: CoverageMark) {
+pub fn reach_if(condition: bool, path: CodePath) {
     if condition {
-        hit(mark);
+        reach(path);
     }
 }
 
-/// Like [`hit_if`], for conditions that take work: without the feature `marks`, they are not computed.
+/// Like [`reach_if`], for conditions that take work: without the feature `marks`, they are not computed.
 #[inline(always)]
-pub fn hit_when(condition: impl FnOnce() -> bool, mark: CoverageMark) {
+pub fn reach_when(condition: impl FnOnce() -> bool, path: CodePath) {
     #[cfg(feature = "marks")]
-    hit_if(condition(), mark);
+    reach_if(condition(), path);
     #[cfg(not(feature = "marks"))]
-    let _ = (condition, mark);
+    let _ = (condition, path);
 }
-
-/// The former name of [`CoverageMark`].
-pub use CoverageMark as Mark;

@@ -2,64 +2,103 @@
 //!
 //! Lost messages, slow disks and dying processes come from outside. Fault points cover what a node itself may do at any time,
 //! but seldom does: send one entry where it could send many, refuse a vote, start a snapshot again. The protocol permits each
-//! of them, so no rule may break however often they fire. There is one exception ([`Failpoint::is_permitted`]): it makes
+//! of them, so no rule may break however often they fire. There is one exception ([`FaultPoint::is_permitted`]): it makes
 //! something wrong that the other nodes must notice, and only a fault of its own switches it on.
 //!
-//! They exist only with the feature `fault-points`, which no shipped build has: without it, [`Points::fires`] is `false` at
+//! They exist only with the feature `fault-points`, which no shipped build has: without it, [`Points::should_fire`] is `false` at
 //! compile time, and the branches behind it are gone. Whether a point fires is a hash of the node's seed, of the point and of
-//! how often it was asked. It is switched by an input (`Input::FaultPoint`), so that a tape replays it.
+//! how often it was asked. It is switched by an input (`NodeInput::fault_point`), so that a tape replays it.
+//!
+//! To add a fault point, append a row to the table, and ask [`Points::should_fire`] where the branch begins.
+
+mod released;
+
+pub use released::{Failpoint, Failpoint as Point};
 
 use crate::fingerprint::Fingerprint;
 #[cfg(feature = "fault-points")]
 use crate::{
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     random::mix,
 };
 
-/// Declares the points: a name, the mark of its firing, the key by which it is selected, and a text.
+/// Declares [`FaultPoint`] from all rows, and the frozen [`Failpoint`] from the rows above `[open]`.
+///
+/// A row has a name, the key by which plans and tapes select the point, and a text. A coverage mark counts the
+/// firings of each point: a released row names its mark, and an open row gets one from its text.
 macro_rules! points {
-    ($($name:ident $mark:ident = $key:literal, $text:literal;)*) => {
+    (
+        $($old:ident $mark:ident = $old_key:literal, $old_text:literal;)*
+        [open]
+        $($name:ident = $key:literal, $text:literal;)*
+    ) => {
         /// A place where a node may do something rare on purpose.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        #[non_exhaustive]
         #[allow(missing_docs, reason = "the text that is printed says it")]
-        pub enum Failpoint { $($name,)* }
+        pub enum FaultPoint { $($old,)* $($name,)* }
 
         /// The keys of all points, as a text inside programs that have them. A test checks that shipped programs do not contain
         /// it.
         #[cfg(feature = "fault-points")]
-        pub static BUILT_IN: &str = concat!("fault points are built in:", $(" ", $key),*);
+        pub static BUILT_IN: &str = concat!("fault points are built in:", $(" ", $old_key,)* $(" ", $key,)*);
 
         #[cfg(feature = "fault-points")]
-        impl Failpoint {
+        impl FaultPoint {
             /// All fault points.
-            pub const ALL: &'static [Self] = &[$(Self::$name,)*];
+            pub const ALL: &'static [Self] = &[$(Self::$old,)* $(Self::$name,)*];
 
             /// The key by which the point is selected.
             #[must_use]
-            pub const fn key(self) -> &'static str {
-                match self { $(Self::$name => $key,)* }
+            pub fn key(self) -> &'static str {
+                match self { $(Self::$old => $old_key,)* $(Self::$name => $key,)* }
             }
 
             /// What happens when the point fires.
             #[must_use]
-            pub const fn text(self) -> &'static str {
-                match self { $(Self::$name => $text,)* }
+            pub fn text(self) -> &'static str {
+                match self { $(Self::$old => $old_text,)* $(Self::$name => $text,)* }
             }
 
-            /// The point with this key.
+            /// The text of the coverage mark that counts the point's firings.
             #[must_use]
-            pub fn named(key: &str) -> Option<Self> {
-                Self::ALL.iter().copied().find(|point| point.key() == key)
+            pub fn mark_text(self) -> &'static str {
+                match self {
+                    $(Self::$old => CodePath::$mark.text(),)*
+                    $(Self::$name => concat!("point: ", $text),)*
+                }
             }
 
-            /// Whether no rule may break, however often the point fires. A random choice takes only permitted points.
-            #[must_use]
-            pub const fn is_permitted(self) -> bool {
-                !matches!(self, Self::HashWrong)
+            fn reach_mark(self) {
+                match self {
+                    $(Self::$old => mark::reach(CodePath::$mark),)*
+                    $(Self::$name => mark::reach_text(self.mark_text()),)*
+                }
             }
+        }
 
-            const fn mark(self) -> CoverageMark {
-                match self { $(Self::$name => CoverageMark::$mark,)* }
+        mod frozen {
+            /// The fault points of release 0.4.0. [`FaultPoint`](super::FaultPoint) has these and all later ones.
+            #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+            #[allow(missing_docs, reason = "the text that is printed says it")]
+            pub enum Failpoint { $($old,)* }
+
+            #[cfg(feature = "fault-points")]
+            impl Failpoint {
+                /// All fault points of this enum.
+                pub const ALL: &'static [Self] = &[$(Self::$old,)*];
+
+                /// The key by which the point is selected.
+                #[must_use]
+                pub const fn key(self) -> &'static str {
+                    match self { $(Self::$old => $old_key,)* }
+                }
+
+                /// What happens when the point fires.
+                #[must_use]
+                pub const fn text(self) -> &'static str {
+                    match self { $(Self::$old => $old_text,)* }
+                }
             }
         }
     };
@@ -86,6 +125,24 @@ points! {
     CallUnmade PointCallUnmade = "call-unmade", "a call is left to heartbeats";
     WriteOne PointWriteOne = "write-one", "a write to the log takes one entry, and the others follow in writes of their own";
     HashWrong PointHashWrong = "hash-wrong", "a node takes another hash of its state than it has, at an agreed index";
+
+    // The rows above are released, and must not change. Add new rows at the end, without the name of a mark.
+    [open]
+}
+
+#[cfg(feature = "fault-points")]
+impl FaultPoint {
+    /// The point with this key.
+    #[must_use]
+    pub fn named(key: &str) -> Option<Self> {
+        Self::ALL.iter().copied().find(|point| point.key() == key)
+    }
+
+    /// Whether no rule may break, however often the point fires. A random choice takes only permitted points.
+    #[must_use]
+    pub fn is_permitted(self) -> bool {
+        self != Self::HashWrong
+    }
 }
 
 /// The state of a node's fault points.
@@ -94,9 +151,9 @@ points! {
 pub struct Points {
     seed: u64,
     /// Each point fires once in this many times; 0 = it is off.
-    one_in: [u32; Failpoint::ALL.len()],
+    one_in: [u32; FaultPoint::ALL.len()],
     /// How often each point was asked while it was on.
-    asked: [u64; Failpoint::ALL.len()],
+    asked: [u64; FaultPoint::ALL.len()],
 }
 
 #[cfg(feature = "fault-points")]
@@ -109,21 +166,21 @@ impl Points {
         core::hint::black_box(BUILT_IN);
         Self {
             seed: mix(seed ^ mix(Self::PURPOSE)),
-            one_in: [0; Failpoint::ALL.len()],
-            asked: [0; Failpoint::ALL.len()],
+            one_in: [0; FaultPoint::ALL.len()],
+            asked: [0; FaultPoint::ALL.len()],
         }
     }
 
     /// Makes a point fire once in `one_in` times from now on; 0 = never.
     #[doc(hidden)]
-    pub const fn switch(&mut self, point: Failpoint, one_in: u32) {
+    pub fn set_rate(&mut self, point: FaultPoint, one_in: u32) {
         self.one_in[point as usize] = one_in;
     }
 
     /// Whether the point fires this time. Ask only where that makes a difference.
     #[doc(hidden)]
     #[inline]
-    pub fn fires(&mut self, point: Failpoint) -> bool {
+    pub fn should_fire(&mut self, point: FaultPoint) -> bool {
         let place = point as usize;
         let one_in = u64::from(self.one_in[place]);
         if one_in == 0 {
@@ -133,7 +190,9 @@ impl Points {
         self.asked[place] += 1;
         let draw = mix(self.seed ^ mix((place as u64) << 48 ^ self.asked[place]));
         let fires = draw.is_multiple_of(one_in);
-        mark::hit_if(fires, point.mark());
+        if fires {
+            point.reach_mark();
+        }
         fires
     }
 
@@ -164,7 +223,7 @@ impl Points {
 
     #[inline(always)]
     #[doc(hidden)]
-    pub const fn fires(&mut self, _: Failpoint) -> bool {
+    pub fn should_fire(&mut self, _: FaultPoint) -> bool {
         false
     }
 
@@ -177,49 +236,46 @@ impl Points {
 mod tests {
     use super::*;
 
-    fn firings(seed: u64, point: Failpoint, one_in: u32) -> Vec<bool> {
+    fn firings(seed: u64, point: FaultPoint, one_in: u32) -> Vec<bool> {
         let mut points = Points::new(seed);
-        points.switch(point, one_in);
-        (0..2_000).map(|_| points.fires(point)).collect()
+        points.set_rate(point, one_in);
+        (0..2_000).map(|_| points.should_fire(point)).collect()
     }
 
     #[test]
     fn a_point_fires_by_seed_and_count_about_as_often_as_it_is_told() {
-        let some = firings(7, Failpoint::AppendOne, 10);
-        assert_eq!(some, firings(7, Failpoint::AppendOne, 10));
-        assert_ne!(some, firings(8, Failpoint::AppendOne, 10));
-        assert_ne!(some, firings(7, Failpoint::ApplyOne, 10));
+        let some = firings(7, FaultPoint::AppendOne, 10);
+        assert_eq!(some, firings(7, FaultPoint::AppendOne, 10));
+        assert_ne!(some, firings(8, FaultPoint::AppendOne, 10));
+        assert_ne!(some, firings(7, FaultPoint::ApplyOne, 10));
         let count = some.iter().filter(|fires| **fires).count();
         assert!((140..260).contains(&count), "{count}");
-        assert!(firings(7, Failpoint::AppendOne, 1).iter().all(|fires| *fires));
-        assert!(!firings(7, Failpoint::AppendOne, 0).iter().any(|fires| *fires));
+        assert!(firings(7, FaultPoint::AppendOne, 1).iter().all(|fires| *fires));
+        assert!(!firings(7, FaultPoint::AppendOne, 0).iter().any(|fires| *fires));
     }
 
     #[test]
     fn a_fault_point_does_not_affect_the_draws_of_another() {
         let mut points = Points::new(7);
-        points.switch(Failpoint::AppendOne, 10);
-        points.switch(Failpoint::ApplyOne, 3);
+        points.set_rate(FaultPoint::AppendOne, 10);
+        points.set_rate(FaultPoint::ApplyOne, 3);
         let both: Vec<bool> = (0..2_000)
             .map(|_| {
-                points.fires(Failpoint::ApplyOne);
-                points.fires(Failpoint::AppendOne)
+                points.should_fire(FaultPoint::ApplyOne);
+                points.should_fire(FaultPoint::AppendOne)
             })
             .collect();
-        assert_eq!(both, firings(7, Failpoint::AppendOne, 10));
+        assert_eq!(both, firings(7, FaultPoint::AppendOne, 10));
     }
 
     #[test]
     fn fault_points_are_found_by_name() {
-        for &point in Failpoint::ALL {
-            assert_eq!(Failpoint::named(point.key()), Some(point));
+        for &point in FaultPoint::ALL {
+            assert_eq!(FaultPoint::named(point.key()), Some(point));
             assert!(!point.text().is_empty());
         }
-        assert_eq!(Failpoint::named("no-such-point"), None);
-        let not: Vec<_> = Failpoint::ALL.iter().filter(|point| !point.is_permitted()).collect();
-        assert_eq!(not, [&Failpoint::HashWrong]);
+        assert_eq!(FaultPoint::named("no-such-point"), None);
+        let not: Vec<_> = FaultPoint::ALL.iter().filter(|point| !point.is_permitted()).collect();
+        assert_eq!(not, [&FaultPoint::HashWrong]);
     }
 }
-
-/// The former name of [`Failpoint`].
-pub use Failpoint as Point;

@@ -10,7 +10,7 @@ pub use super::message::{HashVerdict, HashVerdict as Judged};
 use super::{Effect, Raft, message::Message};
 use crate::{
     limits::{AGREEMENT_ROUNDS, CHECKPOINTS_KEPT},
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     types::StateHash,
     types::{Index, NodeId, Time},
 };
@@ -150,7 +150,7 @@ impl Raft {
 
         let Some(question) = &mut leading.agreement.question else { return };
         if question.index == index && question.hashes.insert(from, hash) != Some(hash) {
-            mark::hit(CoverageMark::CheckpointCompared);
+            mark::reach(CodePath::CheckpointCompared);
             self.judge();
         }
     }

@@ -3,8 +3,8 @@
 use super::{Effect, Raft, agreement::HashVerdict, message::Message};
 use crate::{
     entry::{Entry, LogPosition},
-    mark::{self, CoverageMark},
-    point::Failpoint,
+    mark::{self, CodePath},
+    point::FaultPoint,
     types::StateHash,
     types::{Index, NodeId, Time},
 };
@@ -20,7 +20,7 @@ impl Raft {
         leader_commit: Index,
     ) {
         self.hear_leader(from);
-        if self.points.fires(Failpoint::AppendPassedOver) {
+        if self.points.should_fire(FaultPoint::AppendPassedOver) {
             return;
         }
 
@@ -39,20 +39,20 @@ impl Raft {
         let commit = self.hard_state.commit;
         if previous.index < commit {
             if last <= commit {
-                mark::hit(CoverageMark::AppendBehindCommit);
+                mark::reach(CodePath::AppendBehindCommit);
                 self.promise(from, Message::Appended { index: last });
                 return;
             }
-            mark::hit(CoverageMark::AppendAcrossCommit);
+            mark::reach(CodePath::AppendAcrossCommit);
             entries.retain(|entry| entry.index > commit);
             previous = LogPosition { term: self.log.term_at(commit).unwrap_or(previous.term), index: commit };
         }
 
         if !self.log.holds(previous) {
-            mark::hit_if(previous.index > self.log.last().index, CoverageMark::AppendRefusedShort);
-            mark::hit_if(previous.index <= self.log.last().index, CoverageMark::AppendRefusedTerm);
+            mark::reach_if(previous.index > self.log.last().index, CodePath::AppendRefusedShort);
+            mark::reach_if(previous.index <= self.log.last().index, CodePath::AppendRefusedTerm);
             let mut hint = self.log.last_not_above(previous.index, previous.term);
-            if self.points.fires(Failpoint::RefusalFromStart) {
+            if self.points.should_fire(FaultPoint::RefusalFromStart) {
                 hint = LogPosition::default();
             }
             self.send(from, Message::AppendRefused { previous: previous.index, hint });
@@ -61,12 +61,12 @@ impl Raft {
 
         for entry in entries {
             match self.log.term_at(entry.index) {
-                Some(term) if term == entry.term => mark::hit(CoverageMark::AppendRepeated),
+                Some(term) if term == entry.term => mark::reach(CodePath::AppendRepeated),
                 Some(_) => {
                     assert!(entry.index > commit, "what is committed is never overwritten");
-                    mark::hit(CoverageMark::AppendCuts);
-                    mark::hit_if(entry.index <= self.durable_index(), CoverageMark::AppendCutsDurable);
-                    mark::hit_if(self.durability.is_writing(), CoverageMark::AppendCutsUnwritten);
+                    mark::reach(CodePath::AppendCuts);
+                    mark::reach_if(entry.index <= self.durable_index(), CodePath::AppendCutsDurable);
+                    mark::reach_if(self.durability.is_writing(), CodePath::AppendCutsUnwritten);
                     self.log.truncate_from(entry.index);
                     self.durability.cut_from(entry.index);
                     self.verified = self.verified.min(Index(entry.index.0 - 1));
@@ -101,14 +101,14 @@ impl Raft {
         }
 
         let state = checkpoint.and_then(|(index, _)| self.checkpoint_at(index));
-        mark::hit_if(!self.is_term_durable(), CoverageMark::HeartbeatVouchesNothing);
+        mark::reach_if(!self.is_term_durable(), CodePath::HeartbeatVouchesNothing);
         // A follower that forgot this term in a crash could follow an older leader again, and cut entries that it has
         // acknowledged.
         let verified =
             if self.is_term_durable() { self.verified.min(self.durable_index()) } else { Index(0) };
         // A node that restarts without knowing any term would not keep the promise.
         let lease = lease.filter(|_| self.is_term_durable());
-        let silent = verified > Index(0) && self.points.fires(Failpoint::HeartbeatVouchesNothing);
+        let silent = verified > Index(0) && self.points.should_fire(FaultPoint::HeartbeatVouchesNothing);
         let verified = if silent { Index(0) } else { verified };
 
         self.send(from, Message::HeartbeatReply { position, verified, state, lease });
@@ -117,7 +117,7 @@ impl Raft {
     /// Follows the leader's commit index, but only as far as this log is known to equal the leader's.
     fn follow_commit(&mut self, leader_commit: Index) {
         let commit = leader_commit.min(self.verified);
-        mark::hit_if(leader_commit > self.verified, CoverageMark::CommitHeldBack);
+        mark::reach_if(leader_commit > self.verified, CodePath::CommitHeldBack);
         if commit > self.hard_state.commit {
             self.set_commit(commit);
         }

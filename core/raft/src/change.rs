@@ -16,7 +16,7 @@ use super::{Effect, ProposeError, Raft, Role, membership::Membership, message::M
 use crate::{
     entry::{Entry, LogPosition},
     limits::{INHERITED_INDEXES, PROMOTED_PERCENT},
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     trace::{StepDown, TraceEvent},
     types::{Index, NodeId, Time},
 };
@@ -56,7 +56,7 @@ impl Raft {
     #[inline]
     pub fn has_change_pending(&self) -> bool {
         let pending = self.is_changing();
-        mark::hit_if(pending, CoverageMark::ChangeWaits);
+        mark::reach_if(pending, CodePath::ChangeWaits);
         pending
     }
 
@@ -87,7 +87,7 @@ impl Raft {
         };
         let enough = next.reached(|node| u64::from(answers(node))) > 0;
         if !enough {
-            mark::hit(CoverageMark::ChangeUnhealthy);
+            mark::reach(CodePath::ChangeUnhealthy);
             let silent: Vec<_> = next.all_voters().filter(|node| !answers(*node)).collect();
             return Err(format!(
                 "of the voters after this change ({next}), {silent:?} do not answer: too few would be left to decide anything"
@@ -115,7 +115,7 @@ impl Raft {
             }
             let matched = leading.progress.get(node).map_or(Index(0), |peer| peer.matched);
             if !has_most(matched, last) {
-                mark::hit(CoverageMark::ChangeTooEarly);
+                mark::reach(CodePath::ChangeTooEarly);
                 return Err(format!(
                     "node {node} has {matched} of {last} entries: it must have {PROMOTED_PERCENT} % to vote; try again later"
                 ));
@@ -196,7 +196,7 @@ impl Raft {
     pub(crate) fn membership_confirmed(&mut self, commit: Index) {
         let Some(leading) = &mut self.leading else { return };
         if leading.confirms.take_if(|index| *index <= commit).is_some() {
-            mark::hit(CoverageMark::MembershipConfirmed);
+            mark::reach(CodePath::MembershipConfirmed);
             self.effects.push_back(Effect::MembershipConfirmed);
             self.hand_over();
             self.resign_if_removed();
@@ -210,7 +210,7 @@ impl Raft {
             return;
         }
 
-        mark::hit(CoverageMark::DeposedRemoved);
+        mark::reach(CodePath::DeposedRemoved);
         // The others may not know yet that the removal is committed.
         self.send_heartbeats();
 
@@ -261,7 +261,7 @@ impl Raft {
         let Some(leading) = &mut self.leading else { return };
         for (peer, progress) in &mut leading.progress {
             if peers.contains(peer) {
-                mark::hit(CoverageMark::ProgressOfAnother);
+                mark::reach(CodePath::ProgressOfAnother);
                 *progress = Progress::new(next, now);
             }
         }
@@ -271,7 +271,7 @@ impl Raft {
     /// here too (log matching; Raft, section 5.3). A leader counts acknowledgements instead.
     pub(crate) fn hear_commit(&mut self, commit: LogPosition) {
         if self.leading.is_none() && commit.index > self.hard_state.commit && self.log.holds(commit) {
-            mark::hit(CoverageMark::CommitByVote);
+            mark::reach(CodePath::CommitByVote);
             self.set_commit(commit.index);
         }
     }

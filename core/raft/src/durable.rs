@@ -5,8 +5,8 @@ use crate::{
     entry::{HardState, LogPosition, Voters, Write},
     fingerprint::Fingerprint,
     limits,
-    mark::{self, CoverageMark},
-    point::Failpoint,
+    mark::{self, CodePath},
+    point::FaultPoint,
     types::{Index, NodeId, Term, Time, WriteId},
 };
 use core::time::Duration;
@@ -186,7 +186,7 @@ impl Raft {
     /// durable: a crash could lose the rest. Returns the last index that this call removed; call it again when more is durable.
     pub fn compact(&mut self, index: Index) -> Option<Index> {
         let last = index.min(self.durable_index());
-        mark::hit_if(last < index, CoverageMark::CompactTooSoon);
+        mark::reach_if(last < index, CodePath::CompactTooSoon);
         if last <= self.log.start().index {
             return None;
         }
@@ -202,7 +202,7 @@ impl Raft {
     pub fn take_write(&mut self) -> Option<Write> {
         let end = self.log.last().index;
         let first = self.durability.handed.next();
-        let one = end > first && self.points.fires(Failpoint::WriteOne);
+        let one = end > first && self.points.should_fire(FaultPoint::WriteOne);
         let entries = self.log.slice(first, if one { 1 } else { usize::MAX }, limits::WRITE_BYTES);
         let last = entries.last().map_or(end, |entry| entry.index);
         let hard_state = HardState { commit: self.hard_state.commit.min(last), ..self.hard_state };
@@ -215,7 +215,7 @@ impl Raft {
         let state = &mut self.durability;
         let dirty = last > state.handed || term_or_vote || state.start.is_some() || state.voters.is_some();
         let write = dirty.then(|| {
-            mark::hit_if(!state.pending.is_empty(), CoverageMark::WritesOverlap);
+            mark::reach_if(!state.pending.is_empty(), CodePath::WritesOverlap);
             state.issued = state.issued.next();
             state.handed = last;
             let HardState { term, vote, .. } = hard_state;
@@ -273,7 +273,7 @@ impl Raft {
             && held.io <= io
         {
             let held = state.held.pop_front().expect("the front was just seen");
-            mark::hit_if(held.term != self.hard_state.term, CoverageMark::PromiseOutdated);
+            mark::reach_if(held.term != self.hard_state.term, CodePath::PromiseOutdated);
             // A promise of an older term is obsolete.
             if held.term == self.hard_state.term {
                 self.effects.push_back(Effect::Send(held.to, held.message));
@@ -287,7 +287,7 @@ impl Raft {
             && needed <= io
         {
             self.durability.own_vote = OwnVote::None;
-            mark::hit_if(self.role != Role::Candidate, CoverageMark::OwnVoteLate);
+            mark::reach_if(self.role != Role::Candidate, CodePath::OwnVoteLate);
             if self.role == Role::Candidate {
                 self.votes.insert(self.id, true);
                 self.count_votes();
@@ -341,11 +341,11 @@ impl Raft {
         let commit = self.hard_state.commit;
         if reached > commit {
             let of_term = |index| self.log.term_at(index) == Some(self.hard_state.term);
-            mark::hit_when(|| !of_term(reached), CoverageMark::CommitNotByCount);
-            mark::hit_when(|| of_term(reached) && !of_term(commit.next()), CoverageMark::CommitOldTerm);
-            mark::hit_when(
+            mark::reach_when(|| !of_term(reached), CodePath::CommitNotByCount);
+            mark::reach_when(|| of_term(reached) && !of_term(commit.next()), CodePath::CommitOldTerm);
+            mark::reach_when(
                 || of_term(reached) && reached > self.durability.durable,
-                CoverageMark::CommitWithoutLeader,
+                CodePath::CommitWithoutLeader,
             );
         }
 

@@ -6,8 +6,8 @@ use super::{
 };
 use crate::{
     entry::{Entry, LogPosition},
-    mark::{self, CoverageMark},
-    point::Failpoint,
+    mark::{self, CodePath},
+    point::FaultPoint,
     trace::{StepDown, TraceEvent},
     types::{Index, NodeId, Term, Time},
 };
@@ -39,8 +39,8 @@ impl Raft {
             return self.forget_leader();
         }
 
-        mark::hit_if(self.role == Role::PreCandidate, CoverageMark::PreVoteRepeated);
-        mark::hit_if(self.role == Role::Candidate, CoverageMark::ElectionUndecided);
+        mark::reach_if(self.role == Role::PreCandidate, CodePath::PreVoteRepeated);
+        mark::reach_if(self.role == Role::Candidate, CodePath::ElectionUndecided);
         if self.role == Role::Candidate && !self.pace.is_fixed {
             self.overdue_votes = Some(core::mem::take(&mut self.votes));
         }
@@ -51,7 +51,7 @@ impl Raft {
         // A refused pre-vote does not raise the term, so it may be repeated soon.
         self.election_at = self.now + self.draw(self.timing.heartbeat, self.timing.heartbeat * 3);
 
-        mark::hit(CoverageMark::ElectionPreVote);
+        mark::reach(CodePath::ElectionPreVote);
         let next_term = self.hard_state.term.next();
         let last = self.log.last();
         self.trace(TraceEvent::PreVoteStarted { term: next_term });
@@ -104,7 +104,7 @@ impl Raft {
     fn forget_leader(&mut self) {
         self.leader_heard_at = None;
         if self.leader.take().is_some() {
-            mark::hit(CoverageMark::LearnerForgets);
+            mark::reach(CodePath::LearnerForgets);
             self.trace(TraceEvent::Following { term: self.hard_state.term, leader: None });
         }
     }
@@ -113,9 +113,9 @@ impl Raft {
     /// membership could be more than one change old, and two majorities might not overlap.
     pub(crate) fn may_campaign(&self) -> bool {
         let votes = self.has_vote && !self.is_stalled();
-        mark::hit_if(!votes, CoverageMark::ElectionStalled);
+        mark::reach_if(!votes, CodePath::ElectionStalled);
         let applied = self.applied >= self.hard_state.commit;
-        mark::hit_if(votes && !applied, CoverageMark::ElectionUnapplied);
+        mark::reach_if(votes && !applied, CodePath::ElectionUnapplied);
         votes && applied && self.is_voter() && !self.is_promised()
     }
 
@@ -139,16 +139,16 @@ impl Raft {
         self.hear_log_end(from, last);
         let leads = self.role == Role::Leader;
         let led = self.is_led();
-        mark::hit_if(led && !leads, CoverageMark::PreVoteRefusedHeard);
-        mark::hit_if(led && leads, CoverageMark::PreVoteRefusedLeader);
+        mark::reach_if(led && !leads, CodePath::PreVoteRefusedHeard);
+        mark::reach_if(led && leads, CodePath::PreVoteRefusedLeader);
         if led {
             return;
         }
 
         let granted = self.has_vote && next_term > self.hard_state.term && last >= self.log.last();
         let granted = granted && self.covers_lost_entries(last);
-        let granted = granted && !self.points.fires(Failpoint::PreVoteRefused);
-        mark::hit_if(last < self.log.last(), CoverageMark::PreVoteRefusedLog);
+        let granted = granted && !self.points.should_fire(FaultPoint::PreVoteRefused);
+        mark::reach_if(last < self.log.last(), CodePath::PreVoteRefusedLog);
 
         let commit = self.committed();
         self.send(from, Message::PreVoteReply { next_term, granted, commit });
@@ -162,7 +162,7 @@ impl Raft {
             self.votes.insert(from, granted);
             self.count_votes();
         } else {
-            mark::hit(CoverageMark::PreVoteAnswerLate);
+            mark::reach(CodePath::PreVoteAnswerLate);
         }
     }
 
@@ -176,16 +176,16 @@ impl Raft {
         let granted = granted && self.covers_lost_entries(last);
         // A repeated request gets the same vote again.
         let first = granted && self.hard_state.vote.is_none();
-        if !granted || (first && self.points.fires(Failpoint::VoteRefused)) {
-            mark::hit_if(!free && self.role == Role::Follower, CoverageMark::VoteRefusedTaken);
-            mark::hit_if(self.role == Role::Candidate, CoverageMark::VoteRefusedRival);
-            mark::hit_if(free && last < self.log.last(), CoverageMark::VoteRefusedLog);
+        if !granted || (first && self.points.should_fire(FaultPoint::VoteRefused)) {
+            mark::reach_if(!free && self.role == Role::Follower, CodePath::VoteRefusedTaken);
+            mark::reach_if(self.role == Role::Candidate, CodePath::VoteRefusedRival);
+            mark::reach_if(free && last < self.log.last(), CodePath::VoteRefusedLog);
             let commit = self.committed();
             self.send(from, Message::VoteReply { granted: false, commit });
             return;
         }
 
-        mark::hit_if(self.hard_state.vote == Some(from), CoverageMark::VoteRepeated);
+        mark::reach_if(self.hard_state.vote == Some(from), CodePath::VoteRepeated);
         self.hard_state.vote = Some(from);
         self.role = Role::Follower;
         self.reset_election_timer();
@@ -199,7 +199,7 @@ impl Raft {
             self.votes.insert(from, granted);
             self.count_votes();
         } else {
-            mark::hit(CoverageMark::VoteAnswerLate);
+            mark::reach(CodePath::VoteAnswerLate);
             self.count_overdue_vote(from, granted);
         }
     }
@@ -235,7 +235,7 @@ impl Raft {
             (Role::PreCandidate, Decision::Won) => self.become_candidate(false),
             (Role::Candidate, Decision::Won) => self.become_leader(),
             (Role::Candidate, Decision::Lost) => {
-                mark::hit(CoverageMark::ElectionLost);
+                mark::reach(CodePath::ElectionLost);
                 // Try again soon, after a random time: in the next term all votes are free again.
                 let soon = self.now + self.draw(Duration::from_millis(1), self.timing.heartbeat * 3);
                 self.election_at = self.election_at.min(soon);
@@ -275,7 +275,7 @@ impl Raft {
 
     fn become_leader(&mut self) {
         let term = self.hard_state.term;
-        mark::hit(CoverageMark::ElectionWon);
+        mark::reach(CodePath::ElectionWon);
         self.note_election();
         self.role = Role::Leader;
         self.leader = Some(self.id);
@@ -314,9 +314,9 @@ impl Raft {
     /// Becomes a follower in `term`. Every leadership ends here.
     pub(crate) fn become_follower(&mut self, term: Term, leader: Option<NodeId>, why: StepDown) {
         if let Some(leading) = &self.leading {
-            mark::hit_if(why == StepDown::HigherTerm, CoverageMark::DeposedHigherTerm);
-            mark::hit_if(self.log.last().index > self.hard_state.commit, CoverageMark::DeposedUncommitted);
-            mark::hit_if(leading.reads.is_waiting(), CoverageMark::DeposedReading);
+            mark::reach_if(why == StepDown::HigherTerm, CodePath::DeposedHigherTerm);
+            mark::reach_if(self.log.last().index > self.hard_state.commit, CodePath::DeposedUncommitted);
+            mark::reach_if(leading.reads.is_waiting(), CodePath::DeposedReading);
         }
 
         if self.leading.take().is_some() {
@@ -347,7 +347,7 @@ impl Raft {
     /// Notes that a message of this term's leader has arrived, and follows that leader.
     pub(crate) fn hear_leader(&mut self, from: NodeId) {
         if self.leader != Some(from) || self.role != Role::Follower {
-            mark::hit_if(self.role == Role::Candidate, CoverageMark::CandidateYields);
+            mark::reach_if(self.role == Role::Candidate, CodePath::CandidateYields);
             self.become_follower(self.hard_state.term, Some(from), StepDown::HigherTerm);
         }
 
@@ -361,7 +361,7 @@ impl Raft {
     /// it is a follower of this node, the messages in flight to it are lost.
     pub fn peer_lost(&mut self, peer: NodeId) {
         if self.leader == Some(peer) && self.has_vote {
-            mark::hit(CoverageMark::ElectionHastened);
+            mark::reach(CodePath::ElectionHastened);
             self.leader_heard_at = None;
             let soon = self.now + self.draw(Duration::from_millis(1), self.timing.heartbeat * 2);
             self.election_at = self.election_at.min(soon.max(self.no_vote_until));
@@ -382,7 +382,7 @@ impl Raft {
 
     pub(crate) fn reset_election_timer(&mut self) {
         self.election_at = if self.has_vote {
-            let early = self.points.fires(Failpoint::ElectionEarly);
+            let early = self.points.should_fire(FaultPoint::ElectionEarly);
             let most = if early { self.timing.election_min } else { self.timing.election_max };
             self.now + self.draw(self.timing.election_min, most) + self.flapping_wait()
         } else {

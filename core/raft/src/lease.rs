@@ -13,7 +13,7 @@
 
 use super::Raft;
 use crate::{
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     types::{NodeId, Time},
 };
 use core::time::Duration;
@@ -39,7 +39,7 @@ impl Raft {
 
         let asked = self.membership.reached(asked);
         let holds = asked > 0 && self.now.since(Time(asked)) < self.lease(drift);
-        mark::hit_if(asked > 0 && !holds, CoverageMark::LeaseOver);
+        mark::reach_if(asked > 0 && !holds, CodePath::LeaseOver);
         holds
     }
 
@@ -55,7 +55,7 @@ impl Raft {
 
     /// Promises this term's leader to vote for nobody for the shortest election timeout.
     pub(crate) fn promise_no_vote(&mut self) {
-        mark::hit(CoverageMark::LeasePromised);
+        mark::reach(CodePath::LeasePromised);
         self.no_vote_until = self.no_vote_until.max(self.now + self.timing.election_min);
     }
 

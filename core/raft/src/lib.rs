@@ -47,8 +47,8 @@ use crate::{
     config::{FlowControl, Timing},
     entry::{Entry, HardState, LogPosition},
     fingerprint::Fingerprint,
-    mark::CoverageMark,
-    point::{Failpoint, Points},
+    mark::CodePath,
+    point::{FaultPoint, Points},
     random::Rng,
     trace::{StepDown, TraceEvent},
     types::StateHash,
@@ -274,12 +274,12 @@ impl Raft {
             && !raft.log.holds(at)
             && at.index > raft.log.start().index
         {
-            mark::hit(CoverageMark::StartBehindSnapshot);
+            mark::reach(CodePath::StartBehindSnapshot);
             raft.restart_log(at);
             // The snapshot's term may even be newer than the hard state's. The snapshot covers committed entries, so that term
             // has begun; and this node has promised nothing in it, or the term would be durable.
             if at.term > raft.hard_state.term {
-                mark::hit(CoverageMark::StartInSnapshotTerm);
+                mark::reach(CodePath::StartInSnapshotTerm);
                 raft.hard_state.term = at.term;
                 raft.hard_state.vote = None;
             }
@@ -303,10 +303,10 @@ impl Raft {
             return;
         }
 
-        mark::hit(CoverageMark::GapForgiven);
+        mark::reach(CodePath::GapForgiven);
         self.durability.extend_deadline(late);
         if let Some(leading) = &mut self.leading {
-            mark::hit(CoverageMark::GapForgivenLeader);
+            mark::reach(CodePath::GapForgivenLeader);
             for progress in leading.progress.values_mut() {
                 progress.active_at = progress.active_at + late;
             }
@@ -358,7 +358,7 @@ impl Raft {
         }
 
         if is_unasked(&message) && self.is_promised() && self.hard_state.vote != Some(from) {
-            mark::hit(CoverageMark::LeaseKept);
+            mark::reach(CodePath::LeaseKept);
             return;
         }
 
@@ -413,22 +413,22 @@ impl Raft {
     fn answer_stale(&mut self, from: NodeId, message: Message) {
         match message {
             Message::PreVote { next_term, .. } => {
-                mark::hit(CoverageMark::StalePreVote);
+                mark::reach(CodePath::StalePreVote);
                 let commit = self.committed();
                 self.send(from, Message::PreVoteReply { next_term, granted: false, commit });
             }
             Message::Vote { .. } => {
-                mark::hit(CoverageMark::StaleVote);
+                mark::reach(CodePath::StaleVote);
                 let commit = self.committed();
                 self.send(from, Message::VoteReply { granted: false, commit });
             }
             Message::Append { previous, .. } => {
-                mark::hit(CoverageMark::StaleAppend);
+                mark::reach(CodePath::StaleAppend);
                 let hint = LogPosition::default();
                 self.send(from, Message::AppendRefused { previous: previous.index, hint });
             }
             Message::Heartbeat { .. } | Message::SnapshotChunk { .. } => {
-                mark::hit(CoverageMark::StaleHeartbeat);
+                mark::reach(CodePath::StaleHeartbeat);
                 let verified = Index(0);
                 self.send(from, Message::HeartbeatReply { position: 0, verified, state: None, lease: None });
             }
@@ -438,7 +438,7 @@ impl Raft {
             | Message::Appended { .. }
             | Message::AppendRefused { .. }
             | Message::HeartbeatReply { .. }
-            | Message::SnapshotReply { .. } => mark::hit(CoverageMark::StaleAnswer),
+            | Message::SnapshotReply { .. } => mark::reach(CodePath::StaleAnswer),
         }
     }
 
@@ -455,7 +455,7 @@ impl Raft {
 
         let bytes = leading.uncommitted_bytes;
         let full = bytes > 0 && bytes.saturating_add(data.len()) > self.flow.uncommitted_bytes;
-        if full || self.points.fires(Failpoint::ProposalRefused) {
+        if full || self.points.should_fire(FaultPoint::ProposalRefused) {
             return Err(ProposeError::Full);
         }
 

@@ -10,7 +10,7 @@
 use super::{Raft, progress::Progress};
 use crate::{
     limits::{FLAPPING_REIGNS, FLAPPING_WITHIN, HAND_OVER_BACKOFF, LAST_RESORT, PREFERRED_AFTER},
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     types::{NodeId, Time},
 };
 use core::time::Duration;
@@ -69,8 +69,8 @@ impl Raft {
         self.preference.missed += 1;
         let last_resort = self.preference.missed > LAST_RESORT;
         let stands = self.is_eligible(self.id) || last_resort;
-        mark::hit_if(!stands, CoverageMark::CampaignAvoided);
-        mark::hit_if(!self.is_eligible(self.id) && last_resort, CoverageMark::CampaignLastResort);
+        mark::reach_if(!stands, CodePath::CampaignAvoided);
+        mark::reach_if(!self.is_eligible(self.id) && last_resort, CodePath::CampaignLastResort);
         stands
     }
 
@@ -93,7 +93,7 @@ impl Raft {
         let elected_at = &self.preference.elected_at;
         let since = |at: &Time| self.now.since(*at) < self.timing.election_max * FLAPPING_WITHIN;
         let flaps = elected_at.len() == FLAPPING_REIGNS && elected_at.front().is_some_and(since);
-        mark::hit_if(flaps, CoverageMark::Flapping);
+        mark::reach_if(flaps, CodePath::Flapping);
         if flaps { self.timing.election_max } else { Duration::ZERO }
     }
 
@@ -129,7 +129,7 @@ impl Raft {
             Some((at, times)) => {
                 let wait = settle * (1 << times.min(HAND_OVER_BACKOFF));
                 if self.now.since(at) < wait {
-                    mark::hit(CoverageMark::PreferredWaits);
+                    mark::reach(CodePath::PreferredWaits);
                     return;
                 }
                 if self.now.since(at) < wait * 4 { times.saturating_add(1) } else { 0 }
@@ -137,7 +137,7 @@ impl Raft {
         };
 
         if self.transfer(Some(to)).is_ok() {
-            mark::hit(CoverageMark::PreferredLeads);
+            mark::reach(CodePath::PreferredLeads);
             self.preference.handed = Some((self.now, again));
         }
     }

@@ -7,8 +7,8 @@
 use super::{Effect, ProposeError, Raft};
 use crate::{
     limits,
-    mark::{self, CoverageMark},
-    point::Failpoint,
+    mark::{self, CodePath},
+    point::FaultPoint,
     types::{Index, NodeId},
 };
 use std::collections::VecDeque;
@@ -73,20 +73,20 @@ impl Raft {
 
         // Before its first entry is committed, a leader's commit index may be lower than that of an earlier leader's answers.
         let index = commit.max(leading.first_of_term);
-        mark::hit_if(commit < leading.first_of_term, CoverageMark::ReadEarly);
+        mark::reach_if(commit < leading.first_of_term, CodePath::ReadEarly);
         if self.lease_holds() {
-            mark::hit(CoverageMark::LeaseRead);
+            mark::reach(CodePath::LeaseRead);
             self.effects.push_back(Effect::ReadConfirmed { token, index });
             return Ok(());
         }
 
         let Some(leading) = &mut self.leading else { return Err(ProposeError::NotLeader) };
         let reads = &mut leading.reads;
-        mark::hit_if(reads.given > reads.sent, CoverageMark::ReadShares);
-        mark::hit_if(reads.confirmed < reads.sent, CoverageMark::ReadWaitsForRound);
+        mark::reach_if(reads.given > reads.sent, CodePath::ReadShares);
+        mark::reach_if(reads.confirmed < reads.sent, CodePath::ReadWaitsForRound);
         // Reads between two rounds share the next one.
         let shared = reads.given > reads.sent;
-        let alone = shared && self.points.fires(Failpoint::ReadAlone);
+        let alone = shared && self.points.should_fire(FaultPoint::ReadAlone);
         if !shared || alone {
             reads.given += 1;
         }

@@ -7,8 +7,8 @@ use super::{
 };
 use crate::{
     entry::{Entry, LogPosition},
-    mark::{self, CoverageMark},
-    point::Failpoint,
+    mark::{self, CodePath},
+    point::FaultPoint,
     trace::StepDown,
     types::{Index, NodeId},
 };
@@ -21,18 +21,18 @@ impl Raft {
         self.measure_peers();
         // Nobody could take over from a sole voter, which can still answer reads and renew leases.
         if self.is_too_slow_to_lead() && !self.is_sole_voter() {
-            mark::hit(CoverageMark::DeposedStall);
+            mark::reach(CodePath::DeposedStall);
             self.become_follower(self.hard_state.term, None, StepDown::DiskStall);
             self.measure_write();
             self.back_off();
             return;
         }
         if !self.hears_quorum() {
-            mark::hit(CoverageMark::DeposedNoQuorum);
+            mark::reach(CodePath::DeposedNoQuorum);
             self.become_follower(self.hard_state.term, None, StepDown::NoQuorum);
             return;
         }
-        if self.points.fires(Failpoint::LeaderStepsDown) {
+        if self.points.should_fire(FaultPoint::LeaderStepsDown) {
             self.become_follower(self.hard_state.term, None, StepDown::NoQuorum);
             return;
         }
@@ -47,14 +47,14 @@ impl Raft {
                 // A follower that answers heartbeats is probed when its answer arrives. One that does not answer may still
                 // receive: probe it now.
                 Mode::Probe { waiting } if now.since(progress.active_at) >= heartbeat * 2 => {
-                    mark::hit_if(waiting.is_some(), CoverageMark::ProbeRepeated);
+                    mark::reach_if(waiting.is_some(), CodePath::ProbeRepeated);
                     *waiting = None;
                 }
                 Mode::Replicate => {
                     let late = now.since(progress.moved_at) > heartbeat * 3 + allowance;
                     let lost = progress.is_waiting() && late;
-                    mark::hit_if(lost, CoverageMark::AppendsLost);
-                    if lost || self.points.fires(Failpoint::ProgressForgotten) {
+                    mark::reach_if(lost, CodePath::AppendsLost);
+                    if lost || self.points.should_fire(FaultPoint::ProgressForgotten) {
                         progress.probe(progress.matched.next());
                     }
                 }
@@ -63,7 +63,7 @@ impl Raft {
         }
 
         self.ask_agreement();
-        if !self.points.fires(Failpoint::HeartbeatSkipped) {
+        if !self.points.should_fire(FaultPoint::HeartbeatSkipped) {
             self.send_heartbeats();
         }
 
@@ -138,9 +138,9 @@ impl Raft {
         loop {
             let Some(leading) = &mut self.leading else { return };
             let Some(progress) = leading.progress.get_mut(&peer) else { return };
-            mark::hit_if(
+            mark::reach_if(
                 progress.mode == Mode::Replicate && progress.next <= last && !progress.has_window(&flow),
-                CoverageMark::InflightFull,
+                CodePath::InflightFull,
             );
             let probing = match progress.mode {
                 Mode::Probe { .. } if progress.wants_append(last) => true,
@@ -163,13 +163,13 @@ impl Raft {
 
             // A follower that does not answer is probed with an empty append.
             let count = if probing && silent { 0 } else { flow.append_entries };
-            mark::hit_if(probing && silent && progress.next <= last, CoverageMark::ProbeEmpty);
+            mark::reach_if(probing && silent && progress.next <= last, CodePath::ProbeEmpty);
             let several = count > 1 && progress.next < last;
-            let count = if several && self.points.fires(Failpoint::AppendOne) { 1 } else { count };
+            let count = if several && self.points.should_fire(FaultPoint::AppendOne) { 1 } else { count };
             let entries = self.log.slice(progress.next, count, flow.append_bytes);
-            mark::hit_if(
+            mark::reach_if(
                 count > 0 && entries.last().is_some_and(|entry| entry.index < last),
-                CoverageMark::AppendSplit,
+                CodePath::AppendSplit,
             );
 
             if probing {
@@ -185,7 +185,7 @@ impl Raft {
             // Even with this failpoint the follower learns that the newest membership is committed: the rules in `change.rs`
             // depend on that.
             let commit =
-                if self.points.fires(Failpoint::AppendNoCommit) { self.membership_at } else { commit };
+                if self.points.should_fire(FaultPoint::AppendNoCommit) { self.membership_at } else { commit };
             self.send(peer, Message::Append { previous, entries, commit });
         }
     }
@@ -221,10 +221,10 @@ impl Raft {
                 Mode::Replicate => previous >= progress.next,
                 Mode::Snapshot { .. } => true,
             };
-        mark::hit_if(stale, CoverageMark::RefusalStale);
+        mark::reach_if(stale, CodePath::RefusalStale);
 
         if !stale {
-            mark::hit_if(agree.index.next() < previous, CoverageMark::RefusalSkips);
+            mark::reach_if(agree.index.next() < previous, CodePath::RefusalSkips);
             progress.refused(agree.index.next().min(previous));
             self.replicate_to(from);
         }
@@ -238,12 +238,12 @@ impl Raft {
         progress.position = progress.position.max(position);
 
         if verified <= last && verified > progress.matched {
-            mark::hit(CoverageMark::HeartbeatAcknowledges);
+            mark::reach(CodePath::HeartbeatAcknowledges);
             progress.acknowledged(now, verified);
             progress.skip_snapshot(start);
             self.advance_commit();
         } else if verified < progress.matched && progress.is_idle(last) {
-            mark::hit(CoverageMark::FollowerForgot);
+            mark::reach(CodePath::FollowerForgot);
             // The follower restarted in this term, and no longer knows that its log equals this one.
             progress.probe(progress.matched.next());
         }
@@ -268,7 +268,7 @@ impl Raft {
         let late = now.since(progress.moved_at) > heartbeat;
         match progress.mode {
             Mode::Probe { waiting: Some(_) } if late || !known => {
-                mark::hit(CoverageMark::ProbeRepeated);
+                mark::reach(CodePath::ProbeRepeated);
                 progress.mode = Mode::Probe { waiting: None };
             }
             Mode::Replicate if late && progress.is_waiting() => {

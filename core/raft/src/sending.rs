@@ -9,7 +9,7 @@ use super::{
 use crate::{
     entry::LogPosition,
     fingerprint::Fingerprint,
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     types::{Index, NodeId, Time},
 };
 use bytes::Bytes;
@@ -72,7 +72,7 @@ impl Raft {
         leading.chunks.wait = false;
         while let Some(peer) = leading.chunks.chunk_wanted(&leading.progress) {
             if now < leading.chunks.next_at {
-                mark::hit(CoverageMark::ChunkThrottled);
+                mark::reach(CodePath::ChunkThrottled);
                 leading.chunks.wait = true;
                 return;
             }
@@ -157,7 +157,7 @@ impl Raft {
 
         progress.probe(at.index.next());
         progress.snapshots = progress.snapshots.saturating_add(1);
-        mark::hit(CoverageMark::SnapshotNeeded);
+        mark::reach(CodePath::SnapshotNeeded);
         progress.mode = Mode::Snapshot { at, number: 0, since: now, waits: true, begun: false };
         self.read_chunks();
     }
@@ -179,7 +179,7 @@ impl Raft {
                 && !silent
                 && now.since(*since) > patience
             {
-                mark::hit(CoverageMark::SnapshotResumed);
+                mark::reach(CodePath::SnapshotResumed);
                 *waits = true;
             }
         }
@@ -205,15 +205,15 @@ impl Raft {
 
         let Mode::Snapshot { at, number, waits, begun, .. } = &mut progress.mode else { return };
         if at.index != index || installed {
-            mark::hit(CoverageMark::SnapshotAnswerOld);
+            mark::reach(CodePath::SnapshotAnswerOld);
             return;
         }
 
         if next == 0 || next != *number {
             // An outdated answer may have moved the leader away from the chunk that the follower wants, so the newest answer
             // always counts.
-            mark::hit_if(next < *number, CoverageMark::SnapshotAgain);
-            mark::hit_if(next > number.saturating_add(1), CoverageMark::SnapshotCatchesUp);
+            mark::reach_if(next < *number, CodePath::SnapshotAgain);
+            mark::reach_if(next > number.saturating_add(1), CodePath::SnapshotCatchesUp);
             *number = next;
             *waits = true;
             *begun &= next > 0;
@@ -248,7 +248,7 @@ impl Raft {
                 *since = now;
             }
             _ => {
-                mark::hit(CoverageMark::ChunkReadLate);
+                mark::reach(CodePath::ChunkReadLate);
                 return false;
             }
         }
@@ -257,11 +257,11 @@ impl Raft {
             Some((data, last)) => self.send(peer, Message::SnapshotChunk { at, number, data, last }),
             // Asking again at once would repeat the failing read without a pause: `resume_snapshots` waits.
             None if newest => {
-                mark::hit(CoverageMark::SnapshotUnreadable);
+                mark::reach(CodePath::SnapshotUnreadable);
                 return true;
             }
             None => {
-                mark::hit(CoverageMark::SnapshotGone);
+                mark::reach(CodePath::SnapshotGone);
                 progress.probe(progress.matched.next());
             }
         }

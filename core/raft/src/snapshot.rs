@@ -3,8 +3,8 @@
 use super::{Effect, Raft, message::Message};
 use crate::{
     entry::LogPosition,
-    mark::{self, CoverageMark},
-    point::Failpoint,
+    mark::{self, CodePath},
+    point::FaultPoint,
     trace::TraceEvent,
     types::NodeId,
 };
@@ -34,7 +34,7 @@ impl Raft {
     ) {
         self.hear_leader(from);
         if at.index <= self.hard_state.commit {
-            mark::hit(CoverageMark::ChunkNotNeeded);
+            mark::reach(CodePath::ChunkNotNeeded);
             self.receiving = None;
             self.promise(from, Message::SnapshotReply { index: at.index, next: 0, installed: true });
             return;
@@ -43,7 +43,7 @@ impl Raft {
         let same =
             self.receiving.as_ref().is_some_and(|receiving| receiving.at == at && receiving.from == from);
         if number == 0 && !same {
-            mark::hit_if(self.receiving.is_some(), CoverageMark::ChunkOfAnother);
+            mark::reach_if(self.receiving.is_some(), CodePath::ChunkOfAnother);
             self.receiving = Some(Receiving { from, at, next: 0, busy: false });
         }
 
@@ -52,14 +52,14 @@ impl Raft {
                 receiving.busy = true;
                 self.effects.push_back(Effect::StoreSnapshotChunk { at, number, data, last });
             }
-            Some(receiving) if receiving.at == at && receiving.busy => mark::hit(CoverageMark::ChunkRepeated),
+            Some(receiving) if receiving.at == at && receiving.busy => mark::reach(CodePath::ChunkRepeated),
             Some(Receiving { at: other, next, .. }) if *other == at => {
-                mark::hit(CoverageMark::ChunkOutOfOrder);
+                mark::reach(CodePath::ChunkOutOfOrder);
                 let next = *next;
                 self.send(from, Message::SnapshotReply { index: at.index, next, installed: false });
             }
             Some(_) | None => {
-                mark::hit(CoverageMark::ChunkWithoutBegin);
+                mark::reach(CodePath::ChunkWithoutBegin);
                 self.send(from, Message::SnapshotReply { index: at.index, next: 0, installed: false });
             }
         }
@@ -70,7 +70,7 @@ impl Raft {
         let Some(receiving) =
             self.receiving.as_mut().filter(|receiving| receiving.at == at && receiving.next == number)
         else {
-            mark::hit(CoverageMark::ChunkStoredLate);
+            mark::reach(CodePath::ChunkStoredLate);
             return;
         };
         if last {
@@ -78,9 +78,9 @@ impl Raft {
             return;
         }
 
-        mark::hit(CoverageMark::ChunkFollows);
+        mark::reach(CodePath::ChunkFollows);
         receiving.busy = false;
-        receiving.next = if self.points.fires(Failpoint::SnapshotAnew) { 0 } else { number + 1 };
+        receiving.next = if self.points.should_fire(FaultPoint::SnapshotAnew) { 0 } else { number + 1 };
         let from = receiving.from;
         let next = receiving.next;
         self.send(from, Message::SnapshotReply { index: at.index, next, installed: false });
@@ -96,22 +96,22 @@ impl Raft {
         if self.receiving.take_if(refused).is_none() {
             return;
         }
-        mark::hit(CoverageMark::ChunkRefused);
+        mark::reach(CodePath::ChunkRefused);
     }
 
     /// The snapshot was loaded; without `whole`, it is damaged. Returns true if the log now begins after it: the caller then
     /// replaces its state.
     pub fn snapshot_loaded(&mut self, at: LogPosition, whole: bool) -> bool {
         let Some(receiving) = self.receiving.take_if(|receiving| receiving.at == at) else {
-            mark::hit(CoverageMark::SnapshotLoadedLate);
+            mark::reach(CodePath::SnapshotLoadedLate);
             return false;
         };
 
-        mark::hit_if(!whole, CoverageMark::SnapshotDamaged);
+        mark::reach_if(!whole, CodePath::SnapshotDamaged);
         if !whole || at.index <= self.hard_state.commit {
             let installed = at.index <= self.hard_state.commit;
             let answer = Message::SnapshotReply { index: at.index, next: 0, installed };
-            mark::hit_if(installed && whole, CoverageMark::SnapshotOvertakenLoading);
+            mark::reach_if(installed && whole, CodePath::SnapshotOvertakenLoading);
             if installed {
                 // Entries that arrived meanwhile cover it; their writes may still be in flight.
                 self.promise(receiving.from, answer);
@@ -122,13 +122,13 @@ impl Raft {
         }
 
         if self.log.holds(at) {
-            mark::hit(CoverageMark::SnapshotKeepsLog);
+            mark::reach(CodePath::SnapshotKeepsLog);
             self.log.start_at(at);
             self.durability.release(at);
             self.hard_state.commit = at.index;
             self.verified = self.verified.max(at.index);
         } else {
-            mark::hit(CoverageMark::SnapshotDropsLog);
+            mark::reach(CodePath::SnapshotDropsLog);
             // What was verified after the snapshot is dropped with the log.
             self.restart_log(at);
             self.verified = at.index;
@@ -142,9 +142,9 @@ impl Raft {
 
     /// Notes that this node's own snapshot is on the disk.
     pub fn snapshot_saved(&mut self, at: LogPosition) {
-        mark::hit_if(
+        mark::reach_if(
             self.snapshot.is_some_and(|newest| newest.index > at.index),
-            CoverageMark::SnapshotOvertaken,
+            CodePath::SnapshotOvertaken,
         );
         if self.snapshot.is_none_or(|newest| newest.index < at.index) {
             self.snapshot = Some(at);

@@ -7,7 +7,7 @@
 
 use super::{Raft, Role, message::Message, progress::Progress};
 use crate::{
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     trace::{StepDown, TraceEvent},
     types::{NodeId, Time},
 };
@@ -85,7 +85,7 @@ impl Raft {
             None => self.successor().ok_or(TransferError::Nobody)?,
         };
 
-        mark::hit(CoverageMark::TransferBegins);
+        mark::reach(CodePath::TransferBegins);
         let until = self.now + self.timing.election_max + self.allowance();
         if let Some(leading) = &mut self.leading {
             leading.transfer = Some(Transfer { to, until, told: false });
@@ -169,7 +169,7 @@ impl Raft {
 
         if now >= transfer.until {
             let to = transfer.to;
-            mark::hit(CoverageMark::TransferGivenUp);
+            mark::reach(CodePath::TransferGivenUp);
             leading.transfer = None;
             leading.given_up_on = Some(to);
             self.hand_over_failed();
@@ -188,11 +188,11 @@ impl Raft {
             self.no_vote_until = self.now;
         }
         if self.leader != Some(from) || self.role != Role::Follower || !self.may_campaign() {
-            mark::hit(CoverageMark::TransferRefused);
+            mark::reach(CodePath::TransferRefused);
             return;
         }
 
-        mark::hit(CoverageMark::TransferTaken);
+        mark::reach(CodePath::TransferTaken);
         self.stand(true);
     }
 }

@@ -8,7 +8,7 @@ pub(super) use handover::HandedAttempt;
 use super::{AgentOutput, ExecutorOutput, ProcessEvent, health::Health, keys::attempt_key};
 use crate::{
     limits,
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     types::{AttemptId, Epoch, Index, TaskKey, Time},
 };
 use core::time::Duration;
@@ -180,7 +180,7 @@ impl Attempt {
     /// Records the end of the attempt, with the message cut to its limit.
     fn end(&mut self, end: pb::AttemptEnd, code: i32, message: &str) {
         let mut cut = message.len().min(limits::MESSAGE_BYTES);
-        mark::hit_if(cut < message.len(), CoverageMark::MessageCut);
+        mark::reach_if(cut < message.len(), CodePath::MessageCut);
         while !message.is_char_boundary(cut) {
             cut -= 1;
         }
@@ -275,10 +275,10 @@ impl Attempts {
         let older: Vec<AttemptId> = self.all.range(first..id.clone()).map(|(id, _)| id.clone()).collect();
         for older in older {
             if self.all.get(&older).is_some_and(Attempt::is_live) {
-                mark::hit(CoverageMark::OlderKilled);
+                mark::reach(CodePath::OlderKilled);
                 self.kill(&older, outputs);
             } else if self.all.get(&older).is_some_and(|attempt| !attempt.is_ended()) {
-                mark::hit(CoverageMark::OlderUnparked);
+                mark::reach(CodePath::OlderUnparked);
                 self.all.remove(&older);
             }
         }
@@ -326,7 +326,7 @@ impl Attempts {
     /// Starts confirmed attempts, unless an older attempt of the same task still runs.
     pub(super) fn start_ready(&mut self, now: Time, deadline: Time, outputs: &mut Outputs) {
         if now >= deadline {
-            mark::hit(CoverageMark::StartWithoutLease);
+            mark::reach(CodePath::StartWithoutLease);
             return;
         }
 
@@ -341,7 +341,7 @@ impl Attempts {
             let first = AttemptId { task: id.task.clone(), epoch: Epoch(0) };
             let older_lives = self.all.range(first..id.clone()).any(|(_, older)| older.is_live());
             if older_lives {
-                mark::hit(CoverageMark::StartWaits);
+                mark::reach(CodePath::StartWaits);
                 continue;
             }
 
@@ -358,7 +358,7 @@ impl Attempts {
         let Some(attempt) = self.all.get_mut(id) else { return false };
         match attempt.state {
             AttemptState::Parked { .. } => {
-                mark::hit(CoverageMark::StoppedParked);
+                mark::reach(CodePath::StoppedParked);
                 attempt.stopped = true;
                 attempt.end(pb::AttemptEnd::Stopped, 0, "stopped before it was started");
                 true
@@ -369,7 +369,7 @@ impl Attempts {
                 true
             }
             AttemptState::Starting | AttemptState::Running => {
-                mark::hit_if(matches!(attempt.state, AttemptState::Starting), CoverageMark::StoppedStarting);
+                mark::reach_if(matches!(attempt.state, AttemptState::Starting), CodePath::StoppedStarting);
                 attempt.stopped = true;
                 attempt.terminate(id, now, outputs);
                 true
@@ -471,7 +471,7 @@ impl Attempts {
         self.all.retain(|_, attempt| {
             !matches!(attempt.state, AttemptState::Parked { until, confirmed: false } if until <= now)
         });
-        mark::hit_if(self.all.len() < held, CoverageMark::ParkedTooLong);
+        mark::reach_if(self.all.len() < held, CodePath::ParkedTooLong);
 
         let late: Vec<AttemptId> = self
             .all
@@ -482,7 +482,7 @@ impl Attempts {
             .map(|(id, _)| id.clone())
             .collect();
         for id in late {
-            mark::hit(CoverageMark::StopTooLong);
+            mark::reach(CodePath::StopTooLong);
             self.kill(&id, outputs);
         }
     }
@@ -500,7 +500,7 @@ impl Attempts {
         match event {
             ProcessEvent::Started => {
                 if !matches!(attempt.state, AttemptState::Starting) {
-                    mark::hit(CoverageMark::StartedLate);
+                    mark::reach(CodePath::StartedLate);
                     return false;
                 }
                 attempt.state = AttemptState::Running;
@@ -535,7 +535,7 @@ impl Attempts {
 
         attempt.restarts.ended(now, attempt.launch.as_ref());
         if !attempt.named {
-            mark::hit(CoverageMark::EndedUnnamed);
+            mark::reach(CodePath::EndedUnnamed);
             self.forget(id, outputs);
         }
         true

@@ -8,7 +8,7 @@
 use super::{Agent, AgentOutput, Stage, attempts::Launch, keys::attempt_id};
 use crate::{
     limits,
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     types::{AttemptId, CallKey, ClusterId, ExecutorId, Incarnation, Index, Term, Time},
 };
 use core::time::Duration;
@@ -98,7 +98,7 @@ impl Agent {
         };
 
         if self.past.contains(&called) {
-            mark::hit(CoverageMark::CallToFormer);
+            mark::reach(CodePath::CallToFormer);
             return Err(refusal(
                 RefusalCode::Stale,
                 format!("this is {here}, and incarnation {} ended its work", called.1),
@@ -108,7 +108,7 @@ impl Agent {
         if let Stage::Serving(serving) = &self.stage
             && (serving.executor, serving.incarnation) == called
         {
-            mark::hit_if(!serving.deadline.holds(now), CoverageMark::CallWithoutLease);
+            mark::reach_if(!serving.deadline.holds(now), CodePath::CallWithoutLease);
             return if serving.deadline.holds(now) {
                 Ok(())
             } else {
@@ -116,7 +116,7 @@ impl Agent {
             };
         }
 
-        mark::hit(CoverageMark::CallToOther);
+        mark::reach(CodePath::CallToOther);
         precondition(format!(
             "the call is for incarnation {} of executor {}: this is {here}",
             called.1, called.0
@@ -127,7 +127,7 @@ impl Agent {
     fn check_term(&mut self, header: &pb::CallHeader) -> Result<(), pb::Refusal> {
         let term = Term(header.term);
         if term < self.term {
-            mark::hit(CoverageMark::CallOldTerm);
+            mark::reach(CodePath::CallOldTerm);
             let message = format!("term is {term}: a leader of term {} has called", self.term);
             return Err(refusal(RefusalCode::Precondition, message));
         }
@@ -142,7 +142,7 @@ impl Agent {
         if let Some(newest) = self.attempts.newest(&id.task)
             && newest > id.epoch
         {
-            mark::hit(CoverageMark::CallOldEpoch);
+            mark::reach(CodePath::CallOldEpoch);
             return Err(refusal(
                 RefusalCode::Stale,
                 format!("epoch is {}: epoch {newest} replaced it", id.epoch),
@@ -152,7 +152,7 @@ impl Agent {
         let Stage::Serving(serving) = &self.stage else { return Ok(()) };
         let outdated = index <= serving.seen && !serving.named.contains(id);
         if !self.attempts.knows(id) && outdated {
-            mark::hit(CoverageMark::CallUndesired);
+            mark::reach(CodePath::CallUndesired);
             let message =
                 format!("{id} is of index {index}: it was not desired any more at {}", serving.seen);
             return Err(refusal(RefusalCode::Stale, message));
@@ -171,13 +171,13 @@ impl Agent {
 
         let done = Ok(executor_call_reply::Body::PreDispatch(pb::PreDispatchReply {}));
         if self.attempts.knows(&id) {
-            mark::hit(CoverageMark::CallKnown);
+            mark::reach(CodePath::CallKnown);
             self.attempts.desired_at(&id, index);
             return done;
         }
 
         if self.leaving {
-            mark::hit(CoverageMark::CallWhileLeaving);
+            mark::reach(CodePath::CallWhileLeaving);
             return Err(refusal(RefusalCode::Precondition, "this executor is leaving".into()));
         }
         if tail.is_some() && !self.takes_tails {
@@ -188,7 +188,7 @@ impl Agent {
             return Err(refusal(RefusalCode::Invalid, "specification is missing".into()));
         };
         if let Some(message) = self.no_room(&specification) {
-            mark::hit(CoverageMark::CallNoRoom);
+            mark::reach(CodePath::CallNoRoom);
             return Err(refusal(RefusalCode::Exhausted, message));
         }
 

@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{
     limits,
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     types::{AttemptId, Index, Time},
 };
 use quorate_proto::{v1 as pb, v2};
@@ -24,7 +24,7 @@ impl Agent {
     ) {
         let Stage::Serving(serving) = &mut self.stage else { return };
         if index < serving.seen {
-            mark::hit(CoverageMark::SetOld);
+            mark::reach(CodePath::SetOld);
             return;
         }
         if desired.len() > limits::HEARTBEAT_REPORTS {
@@ -47,9 +47,9 @@ impl Agent {
 
     /// Drops the attempts that the set does not name, except those that a call newer than the set has brought.
     fn drop_unnamed(&mut self, index: Index, wanted: &BTreeMap<AttemptId, pb::DesiredAttempt>) {
-        mark::hit_when(
+        mark::reach_when(
             || self.attempts.iter().any(|(id, attempt)| attempt.index > index && !wanted.contains_key(id)),
-            CoverageMark::SetOlderThanCall,
+            CodePath::SetOlderThanCall,
         );
 
         let stale: Vec<AttemptId> = self
@@ -83,9 +83,9 @@ impl Agent {
 
         let superseded = self.attempts.newest(&id.task).is_some_and(|newest| newest > id.epoch);
         let Some(specification) = one.specification else { return };
-        mark::hit_if(superseded, CoverageMark::SetSuperseded);
-        mark::hit_when(|| !superseded && self.no_room(&specification).is_some(), CoverageMark::SetNoRoom);
-        mark::hit_if(self.leaving, CoverageMark::SetWhileLeaving);
+        mark::reach_if(superseded, CodePath::SetSuperseded);
+        mark::reach_when(|| !superseded && self.no_room(&specification).is_some(), CodePath::SetNoRoom);
+        mark::reach_if(self.leaving, CodePath::SetWhileLeaving);
         // Otherwise the task would wait for the slowest of those that are stopping here.
         if self.leaving && self.takes_tails && self.attempts.any_live() && !self.attempts.is_full() {
             return self.attempts.give_back(&id, index, "its executor is shutting down");
@@ -114,7 +114,7 @@ impl Agent {
         } else if self.attempts.is_full() {
             false
         } else {
-            mark::hit(CoverageMark::StoppedUnknown);
+            mark::reach(CodePath::StoppedUnknown);
             self.attempts.record_never_started(id, index);
             true
         };

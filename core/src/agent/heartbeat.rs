@@ -4,7 +4,7 @@ use super::{Agent, AgentConfig, AgentOutput, AgentTrace, Stage, images::Images};
 use crate::{
     level::SHIPPED_LEVEL,
     limits,
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     types::{AttemptId, ExecutorId, Incarnation, Index, RequestKey, Time},
 };
 use core::time::Duration;
@@ -92,7 +92,7 @@ impl Serving {
 
     fn heartbeat_due(&self, config: &AgentConfig) -> Time {
         if self.inflight.len() >= limits::HEARTBEATS_INFLIGHT {
-            mark::hit(CoverageMark::HeartbeatsFull);
+            mark::reach(CodePath::HeartbeatsFull);
             return Time::FAR;
         }
 
@@ -108,7 +108,7 @@ impl Serving {
     /// Notes an acknowledgement. Returns the new deadline, if it is later than before.
     fn acknowledged(&mut self, sent: Time) -> Option<Time> {
         if !self.deadline.renew(sent, self.ttl) {
-            mark::hit(CoverageMark::AcknowledgedLate);
+            mark::reach(CodePath::AcknowledgedLate);
             return None;
         }
 
@@ -128,7 +128,7 @@ impl Agent {
                 return self.attempts.kill_leased(&mut self.outputs);
             }
 
-            mark::hit(CoverageMark::FencedByTime);
+            mark::reach(CodePath::FencedByTime);
             let reason = format!("no heartbeat was acknowledged within {:?}", serving.ttl);
             self.fence(reason);
         }
@@ -139,7 +139,7 @@ impl Agent {
         let Stage::Serving(serving) = &self.stage else { return };
         self.stage = Stage::Fenced { executor: serving.executor, incarnation: serving.incarnation };
         self.trace(AgentTrace::Fenced { reason });
-        mark::hit_if(self.attempts.any_live(), CoverageMark::FencedWorking);
+        mark::reach_if(self.attempts.any_live(), CodePath::FencedWorking);
         self.attempts.kill_all(&mut self.outputs);
     }
 
@@ -211,7 +211,7 @@ impl Agent {
             Some(client_reply::Body::Refusal(refusal))
                 if matches!(refusal.code(), pb::RefusalCode::NotFound | pb::RefusalCode::Stale) =>
             {
-                mark::hit(CoverageMark::FencedByRefusal);
+                mark::reach(CodePath::FencedByRefusal);
                 self.fence(format!("the cluster refused a heartbeat: {}", refusal.message));
             }
             Some(client_reply::Body::Refusal(refusal)) if refusal.code() != pb::RefusalCode::Unavailable => {}

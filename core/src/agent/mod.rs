@@ -33,7 +33,7 @@ pub use self::{ExecutorInput as FullAgentInput, ExecutorOutput as FullAgentOutpu
 use crate::{
     config::LeaseTimes,
     limits,
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     random::Rng,
     types::{AttemptId, CallKey, ClusterId, ExecutorId, Incarnation, Now, RequestKey, Term, Time},
 };
@@ -470,7 +470,7 @@ impl Agent {
         let idle = !self.attempts.any_live();
         match &mut self.stage {
             Stage::Joining(_) if self.leaving => {
-                mark::hit(CoverageMark::AgentEndsUnregistered);
+                mark::reach(CodePath::AgentEndsUnregistered);
                 self.stop();
             }
             Stage::Joining(_) => self.join(now),
@@ -497,7 +497,7 @@ impl Agent {
         self.past.push_back(former);
 
         if self.leaving {
-            mark::hit(CoverageMark::AgentEndsFenced);
+            mark::reach(CodePath::AgentEndsFenced);
             return self.stop();
         }
 

@@ -4,7 +4,7 @@ use super::{Agent, AgentTrace, Stage, heartbeat::Serving};
 use crate::{
     config::LeaseTimes,
     limits,
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     random::Rng,
     types::{ExecutorId, Incarnation, RequestKey, SessionId, Term, Time},
 };
@@ -85,7 +85,7 @@ impl SessionRequest {
         jitter: &mut Rng,
     ) -> Answer {
         if self.pending != Some(key) {
-            mark::hit(CoverageMark::AgentAnswerLate);
+            mark::reach(CodePath::AgentAnswerLate);
             return Answer::Nothing;
         }
 
@@ -116,7 +116,7 @@ impl SessionRequest {
                 Answer::Body(Box::new(body))
             }
             Some(_) | None => {
-                mark::hit(CoverageMark::AgentAsksAgain);
+                mark::reach(CodePath::AgentAsksAgain);
                 self.later(now, jitter);
                 Answer::Nothing
             }
@@ -192,11 +192,11 @@ impl Agent {
                 self.trace(AgentTrace::Refused { code: refusal.code(), message: refusal.message });
             }
             Answer::Refused(refusal) => {
-                mark::hit(CoverageMark::AgentRefused);
+                mark::reach(CodePath::AgentRefused);
                 let session = joining.request.session;
                 joining.request.restart(now, &mut self.jitter);
                 if refusal.code() == pb::RefusalCode::Precondition {
-                    mark::hit(CoverageMark::AgentKeptOut);
+                    mark::reach(CodePath::AgentKeptOut);
                     let most = limits::AGENT_KEPT_OUT_MS;
                     joining.request.retry_at = now + Duration::from_millis(self.jitter.range(most / 2, most));
                 }
@@ -234,7 +234,7 @@ impl Agent {
             return self.stop();
         }
 
-        mark::hit_if(now >= sent + ttl, CoverageMark::AgentRegisteredLate);
+        mark::reach_if(now >= sent + ttl, CodePath::AgentRegisteredLate);
         let session = request.session;
         // The masters may be another cluster that took over the state of the old one, and has terms of its own.
         self.cluster = self.config.cluster;
@@ -260,7 +260,7 @@ impl Agent {
             return self.heartbeat(now);
         }
 
-        mark::hit_if(!self.attempts.is_empty(), CoverageMark::AgentLeavesUnheard);
+        mark::reach_if(!self.attempts.is_empty(), CodePath::AgentLeavesUnheard);
         let executor = serving.executor;
         let incarnation = serving.incarnation;
         self.stage = Stage::Leaving(Leaving {
@@ -284,7 +284,7 @@ impl Agent {
     pub(super) fn leave(&mut self, now: Time) {
         let Stage::Leaving(leaving) = &self.stage else { return };
         if now >= leaving.until {
-            mark::hit(CoverageMark::AgentGivesUp);
+            mark::reach(CodePath::AgentGivesUp);
             return self.stop();
         }
 
@@ -320,7 +320,7 @@ impl Agent {
                 let code = refusal.code();
                 // The cluster does not know the executor, so it is out already.
                 if matches!(code, pb::RefusalCode::NotFound | pb::RefusalCode::Stale) {
-                    mark::hit(CoverageMark::AgentOutAlready);
+                    mark::reach(CodePath::AgentOutAlready);
                     return self.stop();
                 }
 

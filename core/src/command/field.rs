@@ -2,7 +2,7 @@
 
 use crate::{
     limits::{NAME_BYTES, PAIR_VALUE_BYTES, PATH_BYTES, VALUE_BYTES},
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     refuse::invalid,
     types::JobId,
 };
@@ -71,7 +71,7 @@ pub(super) fn number<T: Copy + Display + Ord + Default>(
         return Ok(default);
     }
     if value < least || value > most {
-        mark::hit(CoverageMark::InvalidNumber);
+        mark::reach(CodePath::InvalidNumber);
         return Err(invalid(format!("{field} is {value}: it must be {least} to {most}, or 0 for {default}")));
     }
     Ok(value)
@@ -98,7 +98,7 @@ pub(super) fn above_zero(field: &str, value: u64) -> Checked<u64> {
 /// Checks that a value fits the store.
 pub(super) fn value(field: &str, value: &Bytes) -> Checked<Bytes> {
     if value.len() > VALUE_BYTES {
-        mark::hit(CoverageMark::InvalidValue);
+        mark::reach(CodePath::InvalidValue);
         return Err(invalid(format!("{field} has {} bytes: {VALUE_BYTES} is the limit", value.len())));
     }
     Ok(value.clone())
@@ -107,7 +107,7 @@ pub(super) fn value(field: &str, value: &Bytes) -> Checked<Bytes> {
 /// Parses the id of a job.
 pub(super) fn job_id(id: &str) -> Checked<JobId> {
     JobId::parse(id).ok_or_else(|| {
-        mark::hit(CoverageMark::InvalidJobId);
+        mark::reach(CodePath::InvalidJobId);
         let shown: String = id.chars().take(80).collect();
         invalid(format!(
             "id is {shown:?}: it must have 1 to {} letters, digits, \"_\", \"-\" or \".\", and begin and end with a letter, \

@@ -8,7 +8,7 @@ use super::{
 use crate::{
     config::LeaseTimes,
     limits::{CANCEL_TIMEOUT_MS, LARGE_REQUEST_BYTES, REQUEST_BYTES, SESSION_TTL_MS, TIMESTAMPS},
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     query::Query,
     refuse::invalid,
     types::{ExecutorId, Incarnation, NodeId, SessionId, Timestamp},
@@ -47,7 +47,7 @@ impl LogCommand {
         lease: &LeaseTimes,
     ) -> Result<Option<(Option<RequestId>, Self)>, pb::Refusal> {
         let Some(body) = &request.body else {
-            mark::hit(CoverageMark::InvalidBody);
+            mark::reach(CodePath::InvalidBody);
             return Err(invalid("body is missing: there is nothing asked".to_owned()));
         };
 
@@ -80,7 +80,7 @@ impl LogCommand {
             Body::SubmitJob(it) => {
                 let id = if it.id.is_empty() { None } else { Some(job_id(&it.id)?) };
                 let specification = specification::submitted(it.specification.as_ref());
-                mark::hit_if(specification.is_err(), CoverageMark::InvalidSpecification);
+                mark::reach_if(specification.is_err(), CodePath::InvalidSpecification);
                 Self::SubmitJob { id, specification: specification? }
             }
             Body::CancelJob(it) => {

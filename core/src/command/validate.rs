@@ -11,7 +11,7 @@ use crate::{
     limits::{
         DRAIN_DEADLINE_MS, EXECUTOR_NAME_CHARACTERS, EXECUTOR_SLOTS, FRAME_PREFIX, KEY_BYTES, OPTION_ITEMS,
     },
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     offer,
     refuse::invalid,
     types::{ExecutorId, SessionId},
@@ -39,14 +39,14 @@ pub(super) fn request_id(id: Option<&pb::RequestId>) -> Checked<RequestId> {
     };
 
     if session == 0 {
-        mark::hit(CoverageMark::InvalidSession);
+        mark::reach(CodePath::InvalidSession);
         return Err(invalid("request_id.session is 0: it must be an open session".to_owned()));
     }
     if sequence == 0 {
         return Err(invalid("request_id.sequence is 0: the first request of a session has 1".to_owned()));
     }
     if lowest_open > sequence {
-        mark::hit(CoverageMark::InvalidLowestOpen);
+        mark::reach(CodePath::InvalidLowestOpen);
         let message =
             format!("request_id.lowest_open is {lowest_open}: it must be at most the sequence, {sequence}");
         return Err(invalid(message));
@@ -126,11 +126,11 @@ pub(super) fn drain(request: &pb::DrainExecutorRequest) -> Checked<LogCommand> {
 /// A key that clients may write: none of Quorate's own records.
 pub(super) fn own_key(key: &Bytes) -> Checked<Bytes> {
     if key.is_empty() || key.len() > KEY_BYTES {
-        mark::hit(CoverageMark::InvalidKey);
+        mark::reach(CodePath::InvalidKey);
         return Err(invalid(format!("key has {} bytes: it must have 1 to {KEY_BYTES}", key.len())));
     }
     if key.starts_with(FRAME_PREFIX) {
-        mark::hit(CoverageMark::InvalidOwner);
+        mark::reach(CodePath::InvalidOwner);
         let message = "key begins with /_frame/: those are Quorate's own records, which only it writes";
         return Err(invalid(message.to_owned()));
     }

@@ -27,6 +27,15 @@ pub enum NodeInput {
     /// The log may have lost acknowledged entries at its end. It comes before any message: see
     /// [`Raft::distrust_tail`](crate::raft::Raft::distrust_tail).
     UncertainTail,
+    /// Like [`Input::FaultPoint`], for any fault point. [`NodeInput::fault_point`] creates it.
+    #[cfg(feature = "fault-points")]
+    #[non_exhaustive]
+    FaultPoint {
+        /// The fault point.
+        point: crate::point::FaultPoint,
+        /// Once in how many times it fires; 0 = never.
+        one_in: u32,
+    },
 }
 
 impl From<Input> for NodeInput {

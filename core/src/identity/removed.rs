@@ -7,7 +7,7 @@
 
 use super::Identity;
 use crate::{
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     types::{NodeId, StorageId},
 };
 use quorate_proto::v1::{self as pb, envelope::Body};
@@ -62,7 +62,7 @@ impl Identity {
             return None;
         }
 
-        mark::hit(CoverageMark::IdentityFarewell);
+        mark::reach(CodePath::IdentityFarewell);
         Some(Body::Hello(pb::Hello { membership: Some(members.clone()), ..self.handshake(from, false) }))
     }
 }

@@ -5,7 +5,7 @@
 use crate::{
     command::LogCommand,
     limits,
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     state::State,
     types::{AttemptId, CallKey, ClusterId, Epoch, ExecutorId, JobId, TaskKey, Term},
 };
@@ -78,7 +78,7 @@ impl Dispatch {
     }
 
     fn queue_call(&mut self, step: Step, key: &TaskKey, task: &pb::Task) {
-        mark::hit_if(self.wanted.len() >= limits::CALLS_INFLIGHT, CoverageMark::CallsFull);
+        mark::reach_if(self.wanted.len() >= limits::CALLS_INFLIGHT, CodePath::CallsFull);
         // What exceeds the limit is left to heartbeats.
         if self.wanted.len() < limits::CALLS_INFLIGHT {
             let attempt = AttemptId { task: key.clone(), epoch: Epoch(task.epoch) };
@@ -91,7 +91,7 @@ impl Dispatch {
         while self.open.len() < limits::CALLS_INFLIGHT {
             let (step, attempt, executor) = self.wanted.pop_first()?;
             let Some((address, call)) = self.compose(state, step, &attempt, executor) else {
-                mark::hit(CoverageMark::CallOutdated);
+                mark::reach(CodePath::CallOutdated);
                 continue;
             };
 
@@ -145,11 +145,11 @@ impl Dispatch {
     /// Handles the answer to a call. Returns a command if the executor has refused the attempt for good.
     pub(crate) fn done(&mut self, key: CallKey, reply: Option<&pb::ExecutorCallReply>) -> Option<LogCommand> {
         let Some((step, attempt, executor)) = self.open.remove(&key) else {
-            mark::hit(CoverageMark::CallOfEarlierReign);
+            mark::reach(CodePath::CallOfEarlierReign);
             return None;
         };
 
-        mark::hit_if(reply.is_none(), CoverageMark::CallUnanswered);
+        mark::reach_if(reply.is_none(), CodePath::CallUnanswered);
         match reply?.body.as_ref()? {
             executor_call_reply::Body::PreDispatch(_) if step == Step::PreDispatch => {
                 self.wanted.insert((Step::Confirm, attempt, executor));
@@ -159,11 +159,11 @@ impl Dispatch {
             executor_call_reply::Body::Refusal(refusal)
                 if refusal.code() == pb::RefusalCode::Stale && step != Step::Stop =>
             {
-                mark::hit(CoverageMark::CallRefusedForGood);
+                mark::reach(CodePath::CallRefusedForGood);
                 Some(LogCommand::AttemptRefused { executor, attempt })
             }
             executor_call_reply::Body::Refusal(_) => {
-                mark::hit(CoverageMark::CallRefused);
+                mark::reach(CodePath::CallRefused);
                 None
             }
             executor_call_reply::Body::PreDispatch(_)

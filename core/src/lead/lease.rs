@@ -3,7 +3,7 @@
 use crate::{
     fingerprint::Fingerprint,
     limits,
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     types::{LeaseId, Time},
 };
 use core::time::Duration;
@@ -97,7 +97,7 @@ impl Leases {
         };
 
         let ends = heard + lease.span;
-        mark::hit_if(ends < lease.ends, CoverageMark::RenewedLate);
+        mark::reach_if(ends < lease.ends, CodePath::RenewedLate);
         if ends > lease.ends {
             let before = *lease;
             lease.ends = ends;
@@ -109,7 +109,7 @@ impl Leases {
 
     /// Extends all leases by this time.
     pub fn extend_all(&mut self, by: Duration) {
-        mark::hit_if(!self.running.is_empty(), CoverageMark::LeasesForgiven);
+        mark::reach_if(!self.running.is_empty(), CodePath::LeasesForgiven);
         self.forgiven += by;
     }
 

@@ -24,7 +24,7 @@ use crate::{
     fingerprint::Fingerprint,
     level::{EARLY_RENEWALS_LEVEL, KEYS_LEVEL, TIMESTAMPS_LEVEL, V2_LEVEL},
     limits,
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     state::{RecordId, State, Timers},
     trace::ClusterEvent,
     types::{CallKey, ClusterTime, ExecutorId, Incarnation, Index, LeaseId, Term, Time},
@@ -107,7 +107,7 @@ impl LeaderState {
 
     /// The first entry of the term is applied: every lease starts with its full time.
     pub fn activate(&mut self, now: Time, state: &State) {
-        mark::hit_if(state.time() > self.time(now), CoverageMark::ClockCatchesUp);
+        mark::reach_if(state.time() > self.time(now), CodePath::ClockCatchesUp);
         self.clock.rebase(now, state.time());
         self.active = true;
         self.spare_keys(now, Duration::MAX);
@@ -119,7 +119,7 @@ impl LeaderState {
         }
         self.ticks.activate(state, self.timestamps.present(self.wall_ms));
 
-        mark::hit_when(|| state.leases().next().is_some(), CoverageMark::LeasesInherited);
+        mark::reach_when(|| state.leases().next().is_some(), CodePath::LeasesInherited);
         for lease in state.leases() {
             self.leases.grant(now, lease);
         }
@@ -252,13 +252,13 @@ impl LeaderState {
         let is_free = |kind| !self.proposed.contains_key(&kind);
         let mut timers = Timers { time, wall_ms: self.wall_ms, is_free: &is_free, due: &mut due };
 
-        mark::hit_when(
+        mark::reach_when(
             || !self.can_propose(Purpose::Expire) && self.leases.next_end().is_some_and(|end| end <= now),
-            CoverageMark::ExpiryWaits,
+            CodePath::ExpiryWaits,
         );
         timers.poll(Purpose::Expire, || {
             let leases = self.expired_leases(now, state);
-            mark::hit_if(leases.len() > 1, CoverageMark::ExpirySeveral);
+            mark::reach_if(leases.len() > 1, CodePath::ExpirySeveral);
             (!leases.is_empty()).then_some(LogCommand::ExpireLeases { leases })
         });
         state.poll_timers(&mut timers);
@@ -348,9 +348,9 @@ impl LeaderState {
             Some(known) => known.min(most).max(level),
             None => level,
         };
-        mark::hit_if(
+        mark::reach_if(
             self.known_level.is_some_and(|known| known == level) && most > level,
-            CoverageMark::LevelWaits,
+            CodePath::LevelWaits,
         );
 
         (target != level && self.can_propose(Purpose::Level))
@@ -404,7 +404,7 @@ impl LeaderState {
         let executor = ExecutorId(request.executor);
         let kind = Purpose::Report(executor);
         if !self.can_propose(kind) {
-            mark::hit(CoverageMark::ReportWaits);
+            mark::reach(CodePath::ReportWaits);
             return None;
         }
 

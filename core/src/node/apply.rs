@@ -7,8 +7,8 @@ use crate::{
     contract::{Entry, Output, StopReason},
     level::V2_LEVEL,
     limits,
-    mark::{self, CoverageMark},
-    point::Failpoint,
+    mark::{self, CodePath},
+    point::FaultPoint,
     raft::log::entry_bytes,
     state::{ApplyContext, RecordId, StateHash, missing_value, poison::naming_panics},
     trace::ClusterEvent,
@@ -54,7 +54,7 @@ impl Node {
     pub(super) fn apply_committed(&mut self) {
         let mut changed = Changed::default();
         let several = self.raft.commit() > self.state.index().next();
-        let one = several && self.raft.points.fires(Failpoint::ApplyOne);
+        let one = several && self.raft.points.should_fire(FaultPoint::ApplyOne);
 
         self.turn.has_backlog = false;
         for _ in 0..if one { 1 } else { limits::APPLY_ENTRIES } {
@@ -72,7 +72,7 @@ impl Node {
             let Some(entry) = self.raft.entry(index).cloned() else { break };
             naming_panics(&entry, || self.apply(&entry, &mut changed));
         }
-        mark::hit_if(self.state.index() < self.raft.commit() && !self.stopped, CoverageMark::ApplyGoesOn);
+        mark::reach_if(self.state.index() < self.raft.commit() && !self.stopped, CodePath::ApplyGoesOn);
 
         if changed.feeds {
             self.outputs.push_back(Output::Changed { index: self.state.index(), jobs: Vec::new() });
@@ -203,7 +203,7 @@ impl Node {
     /// The hash that this node reports for its state at a checkpoint.
     fn checkpoint_hash(&mut self) -> StateHash {
         let hash = self.state.hash();
-        match self.raft.points.fires(Failpoint::HashWrong) {
+        match self.raft.points.should_fire(FaultPoint::HashWrong) {
             true => StateHash(hash.0 ^ u128::from(self.config.node.0)),
             false => hash,
         }

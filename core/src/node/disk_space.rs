@@ -4,7 +4,7 @@
 use super::{Node, question::Question, ticket::Ticket};
 use crate::{
     command::LogCommand,
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
 };
 use quorate_proto::v1 as pb;
 
@@ -23,13 +23,13 @@ impl Node {
 
         let request = request.as_ref().map(|ticket| &ticket.id);
         if let Some(answer) = request.and_then(|request| self.state.answer_to(request)) {
-            mark::hit(CoverageMark::RoomAnswered);
+            mark::reach(CodePath::RoomAnswered);
             return Ok(answer);
         }
 
         let refusal = self.state.out_of_space();
-        mark::hit_if(refusal.is_some(), CoverageMark::RoomRefused);
-        mark::hit_if(refusal.is_none(), CoverageMark::RoomAgain);
+        mark::reach_if(refusal.is_some(), CodePath::RoomRefused);
+        mark::reach_if(refusal.is_none(), CodePath::RoomAgain);
         Err(refusal.unwrap_or_else(|| self.unavailable("there was no room until just now; ask again")))
     }
 }

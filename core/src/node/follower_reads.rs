@@ -14,7 +14,7 @@ use super::{
 use crate::{
     contract::Lane,
     level::FOLLOWER_READS_LEVEL,
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     query::Query,
     types::{Index, NodeId},
 };
@@ -61,7 +61,7 @@ impl Node {
 
         let reads = core::mem::take(&mut self.waiting.unasked);
         let Some(leader) = self.index_source() else { return self.forward_reads(reads) };
-        mark::hit_if(reads.len() > 1, CoverageMark::ReadIndexShared);
+        mark::reach_if(reads.len() > 1, CodePath::ReadIndexShared);
 
         let id = self.waiting.token();
         let question = Forwarded { leader, key: None, opens_session: false, is_unrepeatable: false };
@@ -102,11 +102,11 @@ impl Node {
                 }
             }
         } else if self.is_serving() && self.state.index() >= index {
-            mark::hit(CoverageMark::ReadAtFollower);
+            mark::reach(CodePath::ReadAtFollower);
             reads.into_iter().for_each(|token| self.read_confirmed(token, index));
             self.serve_confirmed();
         } else {
-            mark::hit(CoverageMark::ReadLeftToLeader);
+            mark::reach(CodePath::ReadLeftToLeader);
             self.forward_reads(reads);
         }
     }

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     contract::Lane,
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     query::{Query, Response},
     types::{NodeId, RequestKey, Term},
 };
@@ -26,8 +26,8 @@ impl Node {
     fn forwarding_target(&self, requester: Requester) -> Result<(RequestKey, NodeId), Refused> {
         let leader = self.raft.leader();
         let (Requester::Client(key), Some(leader)) = (requester, leader) else {
-            mark::hit_if(matches!(requester, Requester::Peer { .. }), CoverageMark::ForwardedTwice);
-            mark::hit_if(matches!(requester, Requester::Client(_)), CoverageMark::LeaderUnknown);
+            mark::reach_if(matches!(requester, Requester::Peer { .. }), CodePath::ForwardedTwice);
+            mark::reach_if(matches!(requester, Requester::Client(_)), CodePath::LeaderUnknown);
             // A request is forwarded only once, and only to a known leader.
             return Err(self
                 .unavailable("this node does not lead, and knows no leader that it could ask")
@@ -131,12 +131,12 @@ impl Node {
         reason: RefusalReason,
     ) {
         let Some(&Forwarded { leader, key, .. }) = self.waiting.forwarded.get(&id) else {
-            mark::hit(CoverageMark::ForwardAnswerLate);
+            mark::reach(CodePath::ForwardAnswerLate);
             return;
         };
 
         if leader == from {
-            mark::hit_if(self.raft.leader() != Some(leader), CoverageMark::ForwardAnswerOfFallen);
+            mark::reach_if(self.raft.leader() != Some(leader), CodePath::ForwardAnswerOfFallen);
             self.waiting.forwarded.remove(&id);
             match key {
                 Some(key) if response.tail.is_some() => self.respond(Requester::Client(key), response),
@@ -151,9 +151,9 @@ impl Node {
 
     /// The connection to the leader was lost, and with it the requests that were forwarded to it.
     pub(super) fn forwarding_lost(&mut self, peer: NodeId) {
-        mark::hit_when(
+        mark::reach_when(
             || self.waiting.forwarded.values().any(|it| it.leader == peer),
-            CoverageMark::ForwardLost,
+            CodePath::ForwardLost,
         );
         self.fail_forwarded(|it| it.leader == peer, "the connection to the leader was lost");
     }
@@ -164,9 +164,9 @@ impl Node {
     pub(super) fn leader_changed(&mut self) {
         let leads = self.raft.leader();
         let has_handed_over = self.now.time < self.peers.leader_heard_at() + self.config.timing.election_min;
-        mark::hit_when(
+        mark::reach_when(
             || self.waiting.forwarded.values().any(|it| Some(it.leader) != leads),
-            CoverageMark::ForwardOutlived,
+            CodePath::ForwardOutlived,
         );
         self.fail_forwarded(
             |it| Some(it.leader) != leads && !(has_handed_over && it.is_unrepeatable),

@@ -5,8 +5,8 @@ use crate::{
     command::{LogCommand, Purpose},
     contract::{NodeOutput, Output},
     lead::dispatch::OutgoingCall,
-    mark::{self, CoverageMark},
-    point::Failpoint,
+    mark::{self, CodePath},
+    point::FaultPoint,
     raft::ProposeError,
     types::CallKey,
 };
@@ -30,7 +30,7 @@ impl Node {
         }
 
         while let Some(call) = self.lead.as_mut().and_then(|lead| lead.next_call(&self.state)) {
-            if self.raft.points.fires(Failpoint::CallUnmade) {
+            if self.raft.points.should_fire(FaultPoint::CallUnmade) {
                 self.call_done(call.key, None);
                 continue;
             }
@@ -47,7 +47,7 @@ impl Node {
     /// Proposes a command of the leader itself, and notes it under its kind, so that no second one is proposed meanwhile.
     pub(super) fn propose_tracked(&mut self, kind: Purpose, command: LogCommand) {
         let proposed = self.propose(command.clone());
-        mark::hit_if(matches!(proposed, Err(ProposeError::Full)), CoverageMark::ErrandNotTaken);
+        mark::reach_if(matches!(proposed, Err(ProposeError::Full)), CodePath::ErrandNotTaken);
         let Ok(index) = proposed else {
             if let Some(lead) = &mut self.lead {
                 lead.not_taken(self.now.time);

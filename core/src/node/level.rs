@@ -7,7 +7,7 @@ use crate::{
     contract::StopReason,
     level::{AWAITED_RISE_LEVEL, FIRST_LEVEL, LARGE_REQUESTS_LEVEL, REQUEST_DIGESTS_LEVEL},
     limits::REQUEST_BYTES,
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     refuse,
 };
 use quorate_proto::{v1 as pb, wire::Wire as _};
@@ -96,7 +96,7 @@ impl Node {
             return false;
         }
 
-        mark::hit(CoverageMark::LevelTooOld);
+        mark::reach(CodePath::LevelTooOld);
         self.stop(StopReason::TooOld { level, known });
         true
     }

@@ -3,7 +3,7 @@
 use super::{Node, refuse::refusal};
 use crate::{
     command::keys,
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     query::{Query, Response},
 };
 use quorate_proto::v1::{self as pb, client_reply};
@@ -45,7 +45,7 @@ impl Node {
     }
 
     fn read_stale(&self, caller: &pb::Caller, query: Query<'_>) -> Result<Option<Response>, pb::Refusal> {
-        mark::hit_if(self.alarm.is_some(), CoverageMark::ReadAlarmed);
+        mark::reach_if(self.alarm.is_some(), CodePath::ReadAlarmed);
         match &self.alarm {
             None => Ok(Some(self.state.query_as(caller, query, self.state.time()))),
             Some(alarm) => Err(refusal(pb::RefusalCode::Unavailable, alarm.clone())),

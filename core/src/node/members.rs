@@ -4,7 +4,7 @@ use super::Node;
 use crate::{
     command::{LogCommand, Purpose, RequestId},
     contract::{MemberAddress, Output},
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     refuse::precondition,
     state::Members,
     trace::ClusterEvent,
@@ -145,11 +145,11 @@ impl Node {
         match (reason, request) {
             (None, _) => Ok(command),
             (Some(reason), _) if !answered && self.raft.is_new_leader() => {
-                mark::hit(CoverageMark::ChangeTooSoon);
+                mark::reach(CodePath::ChangeTooSoon);
                 Err(self.unavailable(&format!("this node was just elected ({reason})")))
             }
             (Some(reason), Some(_)) => {
-                mark::hit_if(answered, CoverageMark::ChangeAskedAgain);
+                mark::reach_if(answered, CodePath::ChangeAskedAgain);
                 Ok(LogCommand::RefuseChange { reason })
             }
             (Some(reason), _) => Err(precondition(reason)),

@@ -289,6 +289,8 @@ impl Node {
         match input {
             NodeInput::Released(input) => self.take_basic(input),
             NodeInput::UncertainTail => self.raft.distrust_tail(),
+            #[cfg(feature = "fault-points")]
+            NodeInput::FaultPoint { point, one_in } => self.raft.points.set_rate(point, one_in),
             NodeInput::Peer(envelope) => self.peer_v2(*envelope),
             NodeInput::History(other) => self.meet(&other),
             NodeInput::Provenance(stored) => self.provenance_loaded(*stored),
@@ -345,7 +347,7 @@ impl Node {
             Input::SnapshotTooNew { level } => _ = self.stops_at(level),
             Input::CallDone { key, reply } => self.call_done(key, reply.as_deref()),
             #[cfg(feature = "fault-points")]
-            Input::FaultPoint { point, one_in } => self.raft.points.switch(point, one_in),
+            Input::FaultPoint { point, one_in } => self.raft.points.set_rate(point.into(), one_in),
         }
     }
 

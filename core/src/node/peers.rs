@@ -6,7 +6,7 @@ use crate::{
     fingerprint::Fingerprint,
     identity::DirectoryStatus,
     level::V2_LEVEL,
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     query::Response,
     raft::{message::Message, wire},
     types::{Index, NodeId, StorageId, Term, Time},
@@ -232,7 +232,7 @@ impl Node {
     fn listens_to(&mut self, from: NodeId, storage: StorageId, level: u32) -> bool {
         // Until a majority has confirmed that this node has lost nothing, any answer of it could break an earlier promise.
         if *self.identity.standing() != DirectoryStatus::Member {
-            mark::hit(CoverageMark::IdentityDeaf);
+            mark::reach(CodePath::IdentityDeaf);
             return false;
         }
 

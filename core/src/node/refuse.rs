@@ -4,7 +4,7 @@ use super::{Node, compat::reason_in_text};
 use crate::{
     key_error::KeyError,
     level::SAFEGUARDS_LEVEL,
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     raft::ProposeError,
     types::{NodeId, RequestKey},
 };
@@ -104,7 +104,7 @@ impl Node {
     pub(super) fn not_taken(&self, error: ProposeError) -> Refused {
         let why = match error {
             ProposeError::Full => {
-                mark::hit(CoverageMark::ProposalNotTaken);
+                mark::reach(CodePath::ProposalNotTaken);
                 return Refused::busy("too much waits to be committed; try again later");
             }
             ProposeError::NotLeader => "this node does not lead",

@@ -3,7 +3,7 @@
 use super::{Node, cold::Task, refuse::refusal, waiting::Requester};
 use crate::{
     level::V2_LEVEL,
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     types::{ExecutorId, Incarnation, LeaseId, SessionId, Time},
 };
 use quorate_proto::{
@@ -29,7 +29,7 @@ impl Node {
         };
 
         let Some(executor) = self.state.executor(id) else {
-            mark::hit(CoverageMark::HeartbeatUnknown);
+            mark::reach(CodePath::HeartbeatUnknown);
             let message =
                 format!("executor {id} is not known: it was removed, or its lease ran out; register anew");
             return Err(refusal(pb::RefusalCode::NotFound, message));
@@ -48,8 +48,8 @@ impl Node {
                 return Err(self.unavailable("the end of the executor's lease is being decided"));
             }
 
-            mark::hit_if(executor.removing, CoverageMark::HeartbeatRemoving);
-            mark::hit_if(!executor.removing, CoverageMark::HeartbeatBehindExpiry);
+            mark::reach_if(executor.removing, CodePath::HeartbeatRemoving);
+            mark::reach_if(!executor.removing, CodePath::HeartbeatBehindExpiry);
             let message = format!("executor {id} is being removed: stop its work, then register anew");
             return Err(refusal(pb::RefusalCode::Stale, message));
         }
@@ -106,8 +106,8 @@ impl Node {
         };
 
         if !lease.is_some_and(|lease| lead.renew(lease, heard)) {
-            mark::hit_if(lease.is_none(), CoverageMark::SessionEnded);
-            mark::hit_if(lease.is_some(), CoverageMark::SessionBehindExpiry);
+            mark::reach_if(lease.is_none(), CodePath::SessionEnded);
+            mark::reach_if(lease.is_some(), CodePath::SessionBehindExpiry);
             let message = format!("session {} has ended: open a new one", request.session);
             return Err(refusal(pb::RefusalCode::SessionExpired, message));
         }

@@ -17,8 +17,8 @@ use crate::{
     contract::Entry,
     lead::LeaderState,
     limits,
-    mark::{self, CoverageMark},
-    point::Failpoint,
+    mark::{self, CodePath},
+    point::FaultPoint,
     query::{Query, Response},
     raft::{ProposeError, Role},
     types::{Index, Time},
@@ -35,7 +35,7 @@ fn check_size(bytes: usize, limit: usize) -> Result<(), pb::Refusal> {
         return Ok(());
     }
 
-    mark::hit(CoverageMark::RequestTooLarge);
+    mark::reach(CodePath::RequestTooLarge);
     let message = format!("the request has {bytes} bytes; at most {limit} are taken");
     Err(refusal(pb::RefusalCode::Exhausted, message))
 }
@@ -96,7 +96,7 @@ impl Node {
     /// Refuses a request that would have to wait, if too many do. Keep-alives have spare room (`renews`), so that leases survive an
     /// overload.
     fn check_room(&mut self, renews: bool) -> Result<(), Refused> {
-        if self.raft.points.fires(Failpoint::RequestRefused) {
+        if self.raft.points.should_fire(FaultPoint::RequestRefused) {
             return Err(self.unavailable("this node takes no request at the moment").into());
         }
 
@@ -378,9 +378,9 @@ impl Node {
     /// This node no longer leads: requests that need a leader fail. After a hand-over its successor has all its entries, so changes
     /// that cannot be retried wait until they are applied.
     pub(super) fn fail_leader_waits(&mut self) {
-        mark::hit_if(!self.waiting.proposals.is_empty(), CoverageMark::DeposedWithProposals);
-        mark::hit_if(!self.waiting.reads.is_empty(), CoverageMark::DeposedWithReads);
-        mark::hit_if(!self.waiting.confirmed.is_empty(), CoverageMark::DeposedWithConfirmed);
+        mark::reach_if(!self.waiting.proposals.is_empty(), CodePath::DeposedWithProposals);
+        mark::reach_if(!self.waiting.reads.is_empty(), CodePath::DeposedWithReads);
+        mark::reach_if(!self.waiting.confirmed.is_empty(), CodePath::DeposedWithConfirmed);
 
         let proposals = self.waiting.proposals.keys().chain(self.waiting.changes.keys());
         let has_handed_over = core::mem::take(&mut self.hands_over);
@@ -414,7 +414,7 @@ impl Node {
                 waits_for,
                 "no majority or no leader answered in time; the request may have been applied",
             );
-            mark::hit_if(self.waiting.count() < waited, CoverageMark::RequestTimedOut);
+            mark::reach_if(self.waiting.count() < waited, CodePath::RequestTimedOut);
         }
     }
 

@@ -5,7 +5,7 @@ use crate::{
     command::LogCommand,
     contract::Lane,
     limits::SESSIONS_COMING,
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     raft::Role,
     types::SessionId,
 };
@@ -15,7 +15,7 @@ impl Node {
     /// Handles an answer that nobody waits for any more. If it has opened a session, no client knows the id, so it is closed.
     pub(super) fn close_unclaimed(&mut self, reply: &pb::ClientReply) {
         let Some(client_reply::Body::OpenSession(opened)) = &reply.body else { return };
-        mark::hit(CoverageMark::SessionUnclaimed);
+        mark::reach(CodePath::SessionUnclaimed);
 
         let session = opened.session;
         if self.raft.role() == Role::Leader {

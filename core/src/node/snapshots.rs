@@ -5,8 +5,8 @@ use crate::{
     contract::{LogPosition, Output, Snapshot},
     fingerprint::Fingerprint,
     limits,
-    mark::{self, CoverageMark},
-    point::Failpoint,
+    mark::{self, CodePath},
+    point::FaultPoint,
     state::{Reach, State},
     trace::ClusterEvent,
     types::{Index, Now},
@@ -94,8 +94,8 @@ impl Node {
         let many = entries > 0 && index.0.saturating_sub(self.snapshots.saved.0) >= entries;
         let large = self.has_much_to_save() && index > self.snapshots.saved;
         if many || large {
-            mark::hit_if(self.snapshots.saving.is_some(), CoverageMark::SaveWaits);
-            mark::hit_if(!many, CoverageMark::SaveForBytes);
+            mark::reach_if(self.snapshots.saving.is_some(), CodePath::SaveWaits);
+            mark::reach_if(!many, CodePath::SaveForBytes);
             self.save_unless_sending();
             return;
         }
@@ -105,7 +105,7 @@ impl Node {
             self.snapshots.repairing.map(|through| through.min(self.raft.last_index()));
         if self.snapshots.repairing.is_some_and(|through| index >= through) {
             self.save();
-        } else if index > self.snapshots.saved && self.raft.points.fires(Failpoint::SnapshotAtOnce) {
+        } else if index > self.snapshots.saved && self.raft.points.should_fire(FaultPoint::SnapshotAtOnce) {
             self.save_unless_sending();
         }
     }
@@ -129,7 +129,7 @@ impl Node {
     pub(super) fn save_unless_sending(&mut self) {
         let in_the_way = self.raft.sends_older_snapshot();
         if in_the_way && self.may_hold() && self.snapshots.repairing.is_none() {
-            mark::hit(CoverageMark::SaveInTheWay);
+            mark::reach(CodePath::SaveInTheWay);
         } else {
             self.save();
         }
@@ -198,9 +198,9 @@ impl Node {
             let lacked =
                 self.held_by_followers().is_some_and(|held| held < self.snapshots.compactable_through);
             let held = self.may_hold();
-            mark::hit_if(lacked && !held, CoverageMark::LogOverBound);
+            mark::reach_if(lacked && !held, CodePath::LogOverBound);
             if lacked && held {
-                mark::hit(CoverageMark::LogHeld);
+                mark::reach(CodePath::LogHeld);
             } else {
                 through = through.max(self.snapshots.compactable_through);
             }
@@ -256,7 +256,7 @@ impl Node {
         if self.snapshots.saved < lowered_at {
             self.save();
         } else {
-            mark::hit(CoverageMark::LevelLogCut);
+            mark::reach(CodePath::LevelLogCut);
             self.snapshots.compact_through = lowered_at;
         }
     }
@@ -312,7 +312,7 @@ impl Node {
         self.outputs.push_back(Output::DropState(state));
 
         if installed {
-            mark::hit_if(self.snapshots.saving.is_some(), CoverageMark::InstalledWhileSaving);
+            mark::reach_if(self.snapshots.saving.is_some(), CodePath::InstalledWhileSaving);
             self.start_from_snapshot(at.index);
             self.values.fetches = Fetches::default();
             self.keep_off_disk();

@@ -4,7 +4,7 @@ use super::{Node, refuse::refused, waiting::Requester};
 use crate::{
     command::LogCommand,
     level::V2_LEVEL,
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     query::Response,
     refuse::{invalid, precondition},
     state::participant_removed,
@@ -146,7 +146,7 @@ impl Node {
             && let Some(lead) = self.lead.as_mut().filter(|lead| lead.is_active())
             && !lead.renew(LeaseId(participant.lease), self.now.time)
         {
-            mark::hit(CoverageMark::TickBehindExpiry);
+            mark::reach(CodePath::TickBehindExpiry);
             return refused(participant_removed(id.0));
         }
         reply

@@ -3,7 +3,7 @@
 use super::Node;
 use crate::{
     level::TIMESTAMPS_LEVEL,
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
 };
 use pb::client_reply::Body;
 use quorate_proto::v1 as pb;
@@ -20,7 +20,7 @@ impl Node {
         let lead = self.lead.as_mut()?;
         let first = lead.timestamps.allocate(self.now.wall_ms, self.state.timestamp_bound(), count);
         let Some(first) = first else {
-            mark::hit(CoverageMark::TimestampsWait);
+            mark::reach(CodePath::TimestampsWait);
             if let Some((kind, command)) = lead.timestamp_bound_due(&self.state) {
                 self.propose_tracked(kind, command);
             }

@@ -6,7 +6,7 @@ use super::{
     waiting::{Requester, WaitsFor},
 };
 use crate::{
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     raft::transfer::TransferError,
     types::NodeId,
 };
@@ -27,7 +27,7 @@ impl Node {
     ) -> Result<(), pb::Refusal> {
         // If this is a retry, and leadership has already moved to this node, it must not move again.
         let over = ask.to == 0 && ask.from != 0 && NodeId(ask.from) != self.config.node;
-        mark::hit_if(over, CoverageMark::TransferOver);
+        mark::reach_if(over, CodePath::TransferOver);
         let to = if over { self.config.node.0 } else { ask.to };
 
         let to =

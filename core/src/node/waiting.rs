@@ -3,7 +3,7 @@
 use super::{callers::Caller, question::Question};
 use crate::{
     fingerprint::Fingerprint,
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     random,
     types::{Index, NodeId, RequestKey, Term, Time},
 };
@@ -199,7 +199,7 @@ impl Waiting {
     /// Forgets a request whose client has left. A forwarded request for a session stays, so that the session can be closed.
     pub(super) fn client_left(&mut self, key: RequestKey) {
         if let Some(waits_for) = self.clients.remove(&key) {
-            mark::hit(CoverageMark::ClientLeft);
+            mark::reach(CodePath::ClientLeft);
             if let WaitsFor::Forwarded(id) = waits_for
                 && let Some(forwarded) = self.forwarded.get_mut(&id).filter(|it| it.opens_session)
             {

@@ -90,6 +90,19 @@ impl<S: FnMut(&[u8])> TapeWriter<S> {
     }
 }
 
+#[cfg(feature = "fault-points")]
+impl NodeInput {
+    /// The input that makes a fault point fire once in `one_in` times from now on; 0 = never.
+    #[must_use]
+    pub fn fault_point(point: crate::point::FaultPoint, one_in: u32) -> Self {
+        // Released readers of tapes expect an `Input` whenever that can hold the point.
+        match point.try_into() {
+            Ok(point) => Input::FaultPoint { point, one_in }.into(),
+            Err(point) => Self::FaultPoint { point, one_in },
+        }
+    }
+}
+
 impl NodeOutput {
     /// Released drivers expect an event in [`Output::Trace`] whenever that can hold it.
     pub(crate) fn of_event(event: ClusterEvent) -> Self {

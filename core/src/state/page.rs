@@ -2,7 +2,7 @@
 
 use crate::{
     limits::{PAGE_BYTES, PAGE_ITEMS, PAGE_ITEMS_DEFAULT},
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     refuse::invalid,
 };
 use quorate_proto::{v1 as pb, wire::Wire};
@@ -32,7 +32,7 @@ impl Page {
     /// Like [`takes`](Self::takes), for an item of this size.
     pub(crate) fn takes_bytes(&mut self, size: usize) -> bool {
         if self.items == 0 || (size > self.bytes && !self.empty) {
-            mark::hit(CoverageMark::PageFull);
+            mark::reach(CodePath::PageFull);
             return false;
         }
 

@@ -111,6 +111,11 @@ pub(super) fn push_full(into: &mut Vec<u8>, now: Now, input: &NodeInput, chunks:
             push_time(into, now);
             into.put_u8(tag::UNCERTAIN_TAIL);
         }
+        #[cfg(feature = "fault-points")]
+        NodeInput::FaultPoint { point, one_in } => {
+            push_time(into, now);
+            push_head(into, tag::FAULT_POINT, &(point.key().to_owned(), one_in));
+        }
         NodeInput::Peer(envelope) => {
             push_time(into, now);
             into.put_u8(tag::PEER_V2);
@@ -165,6 +170,7 @@ pub(super) fn parse(bytes: &Bytes, chunks: &mut Vec<Bytes>) -> Result<(Now, Node
         | tag::CHUNK_STORED
         | tag::CHUNK_REFUSED => parse_snapshot(*tag, rest, chunks)?.into(),
         tag::UNCERTAIN_TAIL => whole(&rest).map(|()| NodeInput::UncertainTail)?,
+        tag::FAULT_POINT => fault_point(&rest)?,
         tag::PEER_V2 => NodeInput::Peer(message(rest)?),
         tag::HISTORY => NodeInput::History(message(rest)?),
         tag::PROVENANCE => NodeInput::Provenance(message(rest)?),
@@ -221,16 +227,15 @@ fn parse_other(tag: u8, rest: Bytes) -> Result<Input, CodecError> {
             let reply = if answered { Some(message(tail)?) } else { whole::<()>(&tail).map(|()| None)? };
             Input::CallDone { key, reply }
         }
-        tag::FAULT_POINT => fault_point(&rest)?,
         _ => return Err(CodecError(format!("input number {tag}: this program does not know it"))),
     })
 }
 
-fn fault_point(bytes: &[u8]) -> Result<Input, CodecError> {
+fn fault_point(bytes: &[u8]) -> Result<NodeInput, CodecError> {
     let (key, one_in): (String, u32) = whole(bytes)?;
     #[cfg(feature = "fault-points")]
-    return match crate::point::Failpoint::named(&key) {
-        Some(point) => Ok(Input::FaultPoint { point, one_in }),
+    return match crate::point::FaultPoint::named(&key) {
+        Some(point) => Ok(NodeInput::fault_point(point, one_in)),
         None => Err(CodecError(format!("the fault point {key:?}: this program does not know it"))),
     };
     #[cfg(not(feature = "fault-points"))]
@@ -287,4 +292,28 @@ fn front<T: serde::de::DeserializeOwned>(bytes: &Bytes) -> Result<(T, Bytes), Co
 
 fn message<M: Wire>(bytes: Bytes) -> Result<Box<M>, CodecError> {
     M::decode(bytes).map(Box::new).map_err(|error| CodecError(format!("a message: {error}")))
+}
+
+#[cfg(all(test, feature = "fault-points"))]
+mod tests {
+    use super::*;
+    use crate::point::FaultPoint;
+
+    #[test]
+    fn a_fault_point_has_the_same_bytes_in_both_inputs() {
+        let encode = |input: &NodeInput| {
+            let mut bytes = Vec::new();
+            push_full(&mut bytes, Now { time: Time(1), wall_ms: 2 }, input, 0);
+            Bytes::from(bytes)
+        };
+
+        for &point in FaultPoint::ALL {
+            let input = NodeInput::fault_point(point, 3);
+            let bytes = encode(&NodeInput::FaultPoint { point, one_in: 3 });
+            assert_eq!(bytes, encode(&input));
+
+            let (_, parsed) = parse(&bytes, &mut Vec::new()).unwrap();
+            assert_eq!(format!("{parsed:?}"), format!("{input:?}"));
+        }
+    }
 }

@@ -22,7 +22,7 @@ pub use unread::UnreadValues;
 
 use crate::{
     limits::WATCHES_BYTES,
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     state::{Access, History, Reach, Space, State, Values},
     types::Revision,
 };
@@ -117,7 +117,7 @@ impl Watches {
             let mut changed = BTreeMap::new();
             if next < new.complete_from {
                 // Part of the history is missing, so any watched key may have changed.
-                mark::hit_if(!index.is_empty(), CoverageMark::WatchGap);
+                mark::reach_if(!index.is_empty(), CodePath::WatchGap);
                 changed.extend(index.all().map(|(span, watches)| {
                     (span, (watches, Place::first_of(next), Place::last_of(new.revision)))
                 }));
@@ -313,7 +313,7 @@ impl Watches {
         stream.turns_to_progress = stream.turns_to_progress.saturating_sub(1);
 
         if watcher.backlog.is_some_and(|backlog| backlog.first.revision < history.complete_from) {
-            mark::hit(CoverageMark::WatchOvertaken);
+            mark::reach(CodePath::WatchOvertaken);
             let ended = compacted(id, history);
             stream.fragmented = false;
             if let Some(watcher) = stream.watchers.remove(&id) {

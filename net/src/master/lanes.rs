@@ -49,6 +49,9 @@ pub(crate) enum Work {
     Request { key: RequestKey, caller: Option<Arc<pb::Caller>>, request: Asked, reply: ReplyTo },
     /// The caller of this request has stopped waiting.
     Gone(RequestKey),
+    /// From now on this fault point fires once in `one_in` times.
+    #[cfg(feature = "fault-points")]
+    FaultPoint { point: quorate_core::point::FaultPoint, one_in: u32 },
     /// The result of work that needed values from files.
     Cold(ColdResult),
     /// The checkpoint at this position has stored these values.

@@ -4,7 +4,7 @@
 
 use super::{Txn, collection, partition};
 use crate::{
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     refuse::{invalid, stale},
     state::feature::Outcome,
     types::Timestamp,
@@ -26,7 +26,7 @@ pub(crate) fn define(txn: &mut Txn<'_>, request: pb::DefineRequest, now: Timesta
     {
         let last = txn.tables().feeds.timestamp(feed);
         if at.0 < last {
-            mark::hit(CoverageMark::DefinitionLate);
+            mark::reach(CodePath::DefinitionLate);
             return Err(stale(format!("timestamp is {at}: {what} is at {last}; ask again with a new one")));
         }
     }

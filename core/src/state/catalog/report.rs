@@ -17,7 +17,7 @@ use crate::{
         REPORTED_SEGMENTS, SEALED_AT_ONCE, SEALED_PERCENT, SEGMENT_AGE_MS, SEGMENT_IDLE_MS,
         SEGMENT_IDLE_SHARE, piece,
     },
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     refuse::precondition,
     state::feature::Outcome,
     types::{CollectionId, SegmentId, Timestamp},
@@ -114,7 +114,7 @@ pub(crate) fn move_on(
                 }
             }
         }
-        mark::hit_if(segment.state() == SegmentState::Sealed, CoverageMark::SegmentWaits);
+        mark::reach_if(segment.state() == SegmentState::Sealed, CodePath::SegmentWaits);
 
         if segment != *old {
             txn.put(&id, segment);

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     limits::{DEMANDED_SEGMENTS, DEMANDS, ROOM_SCANNED, ROOM_STEP_MS, ROOMS, SEGMENTS},
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     refuse::{exhausted, invalid},
     types::{CollectionId, PartitionId, SegmentId, Timestamp},
 };
@@ -73,7 +73,7 @@ fn assign_one(
         )));
     }
 
-    mark::hit_if(old.is_some(), CoverageMark::SegmentShared);
+    mark::reach_if(old.is_some(), CodePath::SegmentShared);
     let mut rooms = Vec::new();
     if let Some(segment) = old {
         rooms.push((segment, rest));

@@ -12,7 +12,7 @@ use crate::{
     command::row_bytes,
     level::{SAFEGUARDS_LEVEL, V2_LEVEL},
     limits::{CLEANED_RECORDS, INDEXES, SEALED_PERCENT, piece},
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     refuse::{exhausted, invalid, not_found, precondition},
     state::{
         feature::Outcome,
@@ -104,7 +104,7 @@ pub(crate) fn report(txn: &mut Txn<'_>, request: &pb::ReportStatisticsRequest, a
             Ok(old) => {
                 let closed = old.facts.closed;
                 if memory_bytes > full && machine::accepts(old, Event::MemoryExceeded) {
-                    mark::hit(CoverageMark::SegmentOutgrown);
+                    mark::reach(CodePath::SegmentOutgrown);
                     txn.edit(&id, |segment: &mut Segment| machine::update(segment, Event::MemoryExceeded));
                     reply.sealed.push(segment);
                 }

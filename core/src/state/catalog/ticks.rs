@@ -6,7 +6,7 @@
 use super::{Tables, Txn, feeds};
 use crate::{
     limits::{HEARTBEAT_INTERVAL_MS, HEARTBEATS_OF_TICK, ROOM_MS, TICK_INTERVAL_MS, TICKS_AHEAD},
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     refuse::{invalid, precondition, stale},
     state::{feature::Outcome, records::Record},
     types::{ParticipantId, Timestamp},
@@ -103,7 +103,7 @@ pub(crate) fn tick(txn: &mut Txn<'_>, request: &pb::TickRequest, at: Timestamp) 
         )));
     }
     if tick < last {
-        mark::hit(CoverageMark::TickGoesBack);
+        mark::reach(CodePath::TickGoesBack);
         return Err(stale(format!("tick is {tick}: participant {id} is at {last}, and cannot go back")));
     }
 
@@ -171,7 +171,7 @@ fn hard_barrier(txn: &mut Txn<'_>) {
         return;
     }
 
-    mark::hit_if(passed.len() > 1, CoverageMark::BarrierJumps);
+    mark::reach_if(passed.len() > 1, CodePath::BarrierJumps);
     for tick in passed {
         feeds::publish(txn, Feed::WriterTicks, tick, None);
     }

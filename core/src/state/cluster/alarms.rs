@@ -2,7 +2,7 @@
 
 use crate::{
     level::MEMBER_QUOTA_ALARMS_LEVEL,
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     state::{
         feature::Outcome,
         shared::{alarms, members::Members},
@@ -63,7 +63,7 @@ pub(crate) fn disarm(txn: &mut ApplyTxn<'_>, node: Option<NodeId>) -> Outcome {
 /// Deletes the disk space alarm of a master that has had enough space again for a while. An alarm about its state stays.
 pub(crate) fn clear(txn: &mut ApplyTxn<'_>, node: NodeId) -> Outcome {
     if txn.shared().alarms.get(node).is_some_and(|alarm| alarm.kind() == AlarmKind::Space) {
-        mark::hit(CoverageMark::AlarmCleared);
+        mark::reach(CodePath::AlarmCleared);
         txn.delete::<pb::Alarm>(&node);
     }
     Ok(Body::ClearAlarm(pb::ClearAlarmReply {}))

@@ -2,7 +2,7 @@
 
 use super::alarms;
 use crate::{
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     refuse::precondition,
     state::{feature::Outcome, shared::members::Members, txn::ApplyTxn},
     types::{NodeId, StorageId},
@@ -27,7 +27,7 @@ pub(crate) fn change(txn: &mut ApplyTxn<'_>, changes: &[pb::MemberChange]) -> Ou
     let next = members.changed(changes)?.counted(txn.index);
 
     let membership = Some(next.record());
-    mark::hit_if(next.membership().is_joint(), CoverageMark::JointEntered);
+    mark::reach_if(next.membership().is_joint(), CodePath::JointEntered);
     txn.put(&(), next.record());
     alarms::follow(txn);
     Ok(Body::ChangeMembers(pb::ChangeMembersReply { membership }))

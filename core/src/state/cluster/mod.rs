@@ -17,7 +17,7 @@ use super::{
 use crate::{
     command::LogCommand,
     level::V2_LEVEL,
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     query::Query,
     refuse::precondition,
     state::{feature::done, records::Record},
@@ -100,7 +100,7 @@ impl Feature for Tables {
 
     fn lease_expired(&mut self, txn: &mut ApplyTxn<'_>, lease: &pb::Lease) {
         if let Some(Holder::Session(session)) = lease.holder {
-            mark::hit(CoverageMark::SessionExpired);
+            mark::reach(CodePath::SessionExpired);
             txn.contents_mut().sessions.close(SessionId(session));
         }
     }

@@ -2,7 +2,7 @@
 
 use crate::{
     limits::{SESSION_ID_BITS, SESSIONS},
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     refuse::exhausted,
     state::{
         feature::Outcome,
@@ -45,7 +45,7 @@ pub(crate) fn close(txn: &mut ApplyTxn<'_>, id: SessionId) -> Outcome {
         txn.contents_mut().sessions.close(id);
         txn.release_lease(lease);
     } else {
-        mark::hit(CoverageMark::SessionGone);
+        mark::reach(CodePath::SessionGone);
     }
     Ok(Body::CloseSession(pb::CloseSessionReply {}))
 }

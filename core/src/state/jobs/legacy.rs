@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     limits::PLACEMENT_TIES,
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     state::records::{Delta, set},
     types::{ClusterTime, ExecutorId, JobId, TaskKey},
 };
@@ -113,7 +113,7 @@ impl SlotLedger {
         }
 
         let last_resort = || avoid.filter(|id| self.free(*id) >= slots);
-        mark::hit_if(best.is_none() && avoid.is_some(), CoverageMark::PlacedBack);
+        mark::reach_if(best.is_none() && avoid.is_some(), CodePath::PlacedBack);
         best.map(|(_, _, id)| id).or_else(last_resort)
     }
 

@@ -6,7 +6,7 @@ use crate::{
     command::{LogCommand, Purpose},
     level::OPERATED_LEVEL,
     limits::{CANCEL_MARGIN_MS, CANCEL_TIMEOUT_MS, DUE_RUNS, piece},
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     state::{feature::Timers, shared::View},
     types::{ClusterTime, JobId},
 };
@@ -18,7 +18,7 @@ pub(crate) fn poll(tables: &Tables, view: &View<'_>, timers: &mut Timers<'_>) {
 
     timers.poll(Purpose::ForceCancel, || {
         let jobs = tables.overdue_cancels(time);
-        mark::hit_if(!jobs.is_empty(), CoverageMark::CancelOverdue);
+        mark::reach_if(!jobs.is_empty(), CodePath::CancelOverdue);
         (!jobs.is_empty()).then_some(LogCommand::ForceCancel { jobs })
     });
     timers.poll(Purpose::Forget, || {
@@ -31,7 +31,7 @@ pub(crate) fn poll(tables: &Tables, view: &View<'_>, timers: &mut Timers<'_>) {
     });
     timers.poll(Purpose::Place, || {
         let can_place = tables.can_place(view, time);
-        mark::hit_if(can_place, CoverageMark::PlaceProposed);
+        mark::reach_if(can_place, CodePath::PlaceProposed);
         can_place.then_some(LogCommand::Place)
     });
 }

@@ -7,7 +7,7 @@ use crate::{
     key_error::KeyError,
     level::EARLY_RENEWALS_LEVEL,
     limits::{EXPIRED_KEYS, KEY_LEASE_TTL, KEY_LEASES, piece},
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     refuse::exhausted,
     state::{
         hash::{Kind, digest},
@@ -108,7 +108,7 @@ pub(crate) fn grant(txn: &mut Txn<'_>, request: LeaseGrantRequest) -> Result<Ans
 /// has seen its keys go.
 fn renew_one(txn: &mut Txn<'_>, id: i64) -> i64 {
     let Some(&lease) = txn.tables().leases.get(id) else { return 0 };
-    mark::hit_if(lease.ends_ms < txn.time.0, CoverageMark::KeyLeaseRescued);
+    mark::reach_if(lease.ends_ms < txn.time.0, CodePath::KeyLeaseRescued);
     start(txn, id, lease.ttl)
 }
 
@@ -173,7 +173,7 @@ pub(crate) fn expire(txn: &mut Txn<'_>) {
         && let Some((ends, id)) = txn.tables().leases.next()
         && ends < txn.time
     {
-        mark::hit(CoverageMark::KeyLeaseExpired);
+        mark::reach(CodePath::KeyLeaseExpired);
         deleted += 1 + end(txn, id);
     }
 }

@@ -4,7 +4,7 @@ use super::Txn;
 use crate::{
     command::Expected,
     limits::{FRAME_PREFIX, KEY_BYTES, SECRET_RECORDS},
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     refuse::invalid,
     state::{
         feature::Outcome,
@@ -30,7 +30,7 @@ pub(crate) fn put(txn: &mut Txn<'_>, key: &Bytes, value: &Bytes) -> Outcome {
 /// Deletes a key.
 pub(crate) fn delete(store: &mut Store, key: &Bytes) -> Outcome {
     let deleted = store.delete(key);
-    mark::hit_if(!deleted, CoverageMark::DeleteNothing);
+    mark::reach_if(!deleted, CodePath::DeleteNothing);
     Ok(Body::Delete(pb::DeleteReply { revision: store.revision().0, deleted }))
 }
 
@@ -47,8 +47,8 @@ pub(crate) fn compare_and_set(txn: &mut Txn<'_>, key: &Bytes, expected: &Expecte
         }
         Expected::ModRevision(revision) => item.is_some_and(|item| item.revision().0 == *revision),
     };
-    mark::hit_if(!succeeded, CoverageMark::CompareFailed);
-    mark::hit_if(succeeded && matches!(expected, Expected::ModRevision(_)), CoverageMark::CompareRevision);
+    mark::reach_if(!succeeded, CodePath::CompareFailed);
+    mark::reach_if(succeeded && matches!(expected, Expected::ModRevision(_)), CodePath::CompareRevision);
 
     if succeeded {
         store.put_at(store.revision().next(), key, value, 0);
@@ -79,7 +79,7 @@ fn key_value(
 fn locate<'a, 'b>(view: &View<'b>, key: &'a [u8]) -> (&'b Store, &'static [u8], &'a [u8]) {
     match key.strip_prefix(FRAME_PREFIX) {
         Some(rest) => {
-            mark::hit(CoverageMark::RecordsRead);
+            mark::reach(CodePath::RecordsRead);
             (view.records, FRAME_PREFIX, rest)
         }
         None => (view.user_keys, b"", key),

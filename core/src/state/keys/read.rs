@@ -7,7 +7,7 @@ use super::{Tables, calls};
 use crate::{
     key_error::KeyError,
     level::KEYS_LEVEL,
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     refuse::invalid,
     state::{
         shared::View,
@@ -59,7 +59,7 @@ impl Tables {
             _ => return Err(invalid("call is none that only reads".to_owned())),
         };
 
-        mark::hit_if(budget.exceeded, CoverageMark::KeysCut);
+        mark::reach_if(budget.exceeded, CodePath::KeysCut);
         budget.has_all_values()?;
         Ok(pb::KeysReply {
             revision: store.revision().signed(),

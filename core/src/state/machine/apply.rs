@@ -4,7 +4,7 @@ use super::{Features, State, level};
 use crate::{
     command::{LogCommand, LogProposal},
     limits::{EXPIRIES, piece},
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     refuse::invalid,
     state::{
         RecordId,
@@ -205,7 +205,7 @@ fn expire_leases(txn: &mut ApplyTxn<'_>, features: &mut Features<'_>, leases: &[
                 txn.put(&LeaseId(lease.id), lease);
             }
             Some(lease) => end_lease(txn, features, &lease),
-            None => mark::hit(CoverageMark::LeaseGone),
+            None => mark::reach(CodePath::LeaseGone),
         }
     }
 

@@ -3,7 +3,7 @@
 use super::Features;
 use crate::{
     level::{FEATURE_LEVEL, KEYS_LEVEL, OPERATED_LEVEL, TICKS_LEVEL, TIMESTAMPS_LEVEL, USERS_LEVEL},
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     state::{feature::Outcome, txn::ApplyTxn},
 };
 use pb::client_reply::Body;
@@ -44,7 +44,7 @@ pub(crate) fn set(txn: &mut ApplyTxn<'_>, features: &mut Features<'_>, level: u3
 
 /// Lets the features enter each level above `old`, up to the level that was just set.
 fn raise(txn: &mut ApplyTxn<'_>, features: &mut Features<'_>, old: u32) {
-    mark::hit(CoverageMark::LevelRaised);
+    mark::reach(CodePath::LevelRaised);
     txn.put(&(), txn.shared().level);
 
     for level in old + 1..=txn.level().min(FEATURE_LEVEL) {
@@ -54,7 +54,7 @@ fn raise(txn: &mut ApplyTxn<'_>, features: &mut Features<'_>, old: u32) {
 
 /// Lets the features leave each level above the one that was just set, up to `old`.
 fn lower(txn: &mut ApplyTxn<'_>, features: &mut Features<'_>, old: u32) {
-    mark::hit(CoverageMark::LevelLowered);
+    mark::reach(CodePath::LevelLowered);
     let left = txn.level() + 1..=old;
     let mut leave = |txn: &mut ApplyTxn<'_>, level: u32| {
         if left.contains(&level) {

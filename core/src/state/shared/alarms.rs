@@ -3,7 +3,7 @@
 use super::{SharedTables, members::Members};
 use crate::{
     level::OPERATED_LEVEL,
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     raft::quorum::Decision,
     refuse::exhausted,
     state::records::{Record, require_own_id},
@@ -69,7 +69,7 @@ pub(crate) fn refusal(tables: &SharedTables, level: u32) -> Option<pb::Refusal> 
     let alarm = tables.alarms.iter().find(counts)?;
 
     if level >= OPERATED_LEVEL && has_majority_with_disk_space(tables, members) {
-        mark::hit(CoverageMark::AlarmOfFew);
+        mark::reach(CodePath::AlarmOfFew);
         return None;
     }
     Some(exhausted(format!(

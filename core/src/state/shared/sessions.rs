@@ -6,7 +6,7 @@
 use crate::{
     command::RequestId,
     limits::{SESSION_REPLIES, SESSION_REPLY_BYTES},
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     refuse::{invalid, session_expired},
     state::hash::{Kind, Sum, digest},
     types::{LeaseId, SessionId},
@@ -68,7 +68,7 @@ impl Sessions {
     pub(crate) fn admit(&mut self, request: &RequestId, digest: Option<u64>) -> Admission {
         let RequestId { session: id, sequence, lowest_open } = *request;
         let Some(session) = self.by_id.get(&id) else {
-            mark::hit(CoverageMark::RequestOfNoSession);
+            mark::reach(CodePath::RequestOfNoSession);
             return Admission::Refused(session_expired(format!(
                 "session {id}: it is not known; open another"
             )));
@@ -79,13 +79,13 @@ impl Sessions {
                 return Admission::Refused(refusal);
             }
 
-            mark::hit(CoverageMark::RequestAnswered);
+            mark::reach(CodePath::RequestAnswered);
             // This always decodes: it was encoded here, or checked when it was restored from a snapshot.
             return Admission::Answered(Box::new(pb::ClientReply::decode(reply.clone()).unwrap_or_default()));
         }
 
         if sequence < session.trim {
-            mark::hit(CoverageMark::RequestForgotten);
+            mark::reach(CodePath::RequestForgotten);
             let trim = session.trim;
             let message =
                 format!("request {sequence} of session {id}: the session keeps only {trim} and above");
@@ -141,7 +141,7 @@ impl Sessions {
         session.replies.insert(sequence, bytes);
 
         while let Some(oldest) = self.by_id.get(&id).and_then(Session::over_limit) {
-            mark::hit(CoverageMark::RepliesOverLimit);
+            mark::reach(CodePath::RepliesOverLimit);
             self.trim(id, oldest.saturating_add(1));
         }
     }

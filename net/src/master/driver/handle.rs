@@ -223,8 +223,8 @@ impl NodeHandle {
 
     /// From now on a fault point of the node fires once in `one_in` times; 0 = never. Returns false if the node has stopped.
     #[cfg(feature = "fault-points")]
-    pub async fn fault_point(&self, point: quorate_core::point::Failpoint, one_in: u32) -> bool {
-        self.0.lanes.control(quorate_core::Input::FaultPoint { point, one_in }).await
+    pub async fn set_fault_point(&self, point: quorate_core::point::FaultPoint, one_in: u32) -> bool {
+        self.0.lanes.urgent(crate::master::lanes::Work::FaultPoint { point, one_in }).await
     }
 
     /// Reports every change of a job from now on. A receiver that is too slow is told that it missed some.

@@ -4,7 +4,7 @@
 use crate::{
     level::V2_LEVEL,
     limits::ASIDE_MS,
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     state::jobs::tables::Txn,
     trace::ClusterEvent,
     types::ExecutorId,
@@ -16,7 +16,7 @@ use quorate_proto::v1 as pb;
 pub(crate) fn set_aside(txn: &mut Txn<'_>, id: ExecutorId, message: &str) {
     let known = txn.tables().fleet.get(id).filter(|executor| executor.aside_until_ms == 0);
     let Some(executor) = known.cloned() else { return };
-    mark::hit(CoverageMark::ExecutorAside);
+    mark::reach(CodePath::ExecutorAside);
 
     let (shortest_ms, longest_ms) = ASIDE_MS;
     let for_ms = shortest_ms.saturating_mul(1 << executor.unable.min(16)).min(longest_ms);
@@ -88,7 +88,7 @@ pub(crate) fn end_aside(txn: &mut Txn<'_>) {
         && until <= txn.time
         && let Some(executor) = txn.tables().fleet.get(id).cloned()
     {
-        mark::hit(CoverageMark::ExecutorBack);
+        mark::reach(CodePath::ExecutorBack);
         txn.put(&id, pb::Executor { aside_until_ms: 0, ..executor });
     }
 }
@@ -100,7 +100,7 @@ pub(crate) fn starts_again(txn: &mut Txn<'_>, id: ExecutorId) {
     let Some(executor) = txn.tables().fleet.get(id).filter(mends) else { return };
 
     let mut executor = executor.clone();
-    mark::hit(CoverageMark::ExecutorMended);
+    mark::reach(CodePath::ExecutorMended);
     mend(&mut executor);
     txn.put(&id, executor);
 }

@@ -5,7 +5,7 @@ use super::{aside, shunning};
 use crate::{
     level::V2_LEVEL,
     limits::REFUSED_WAIT_MS,
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     state::jobs::{
         controller::{dependencies, trial},
         facts::{FailCause, StopCause, Task},
@@ -47,9 +47,9 @@ pub(crate) fn online(txn: &mut Txn<'_>, key: &TaskKey) {
 /// Handles the reported end of an attempt: its task finishes, is canceled, moves, backs off or fails.
 pub(crate) fn ended(txn: &mut Txn<'_>, key: &TaskKey, mut end: End) {
     if matches!(end.end, AttemptEnd::Exited | AttemptEnd::Signaled) {
-        mark::hit_when(
+        mark::reach_when(
             || task::find(txn, key).is_some_and(|task| task.state() == TaskState::Assigned),
-            CoverageMark::EndedUnseen,
+            CodePath::EndedUnseen,
         );
         // The attempt ran, even if it ended before its executor could report it online.
         online(txn, key);
@@ -71,7 +71,7 @@ pub(crate) fn refused(txn: &mut Txn<'_>, executor: ExecutorId, refused_attempt: 
     let Some(task) = task::find(txn, key) else { return };
     let holds = task.state() == TaskState::Assigned && task.executor == executor.0;
     if !holds || task.epoch != refused_attempt.epoch.0 {
-        mark::hit(CoverageMark::RefusedLate);
+        mark::reach(CodePath::RefusedLate);
         return;
     }
 
@@ -157,18 +157,16 @@ fn record_failure(txn: &mut Txn<'_>, key: &TaskKey, task: &mut pb::Task, failure
 
 /// Counts the coverage mark of an ending that has put its task into the state `next`.
 fn mark_ending(ending: Ending, end: AttemptEnd, next: TaskState) {
-    mark::hit(match (next, ending) {
-        (TaskState::Canceled, Ending::Succeeded | Ending::ServiceExited(_)) => {
-            CoverageMark::CancelMeetsSuccess
-        }
-        (TaskState::Canceled, Ending::ExecutorLost | Ending::ExecutorLeft) => CoverageMark::GoneCanceling,
+    mark::reach(match (next, ending) {
+        (TaskState::Canceled, Ending::Succeeded | Ending::ServiceExited(_)) => CodePath::CancelMeetsSuccess,
+        (TaskState::Canceled, Ending::ExecutorLost | Ending::ExecutorLeft) => CodePath::GoneCanceling,
         (TaskState::Canceled, _) => return,
-        (_, Ending::ServiceExited(_)) => CoverageMark::ServiceEndedWell,
-        (_, Ending::Crashed(_)) if end == AttemptEnd::NotStarted => CoverageMark::NotStarted,
-        (_, Ending::Crashed(_)) if end == AttemptEnd::Signaled => CoverageMark::EndedBySignal,
-        (_, Ending::Stopped | Ending::StoppedAgain) => CoverageMark::GivenBack,
-        (_, Ending::Refused) => CoverageMark::RefusedMoves,
-        (_, Ending::ExecutorLost) => CoverageMark::MovedAfterLease,
+        (_, Ending::ServiceExited(_)) => CodePath::ServiceEndedWell,
+        (_, Ending::Crashed(_)) if end == AttemptEnd::NotStarted => CodePath::NotStarted,
+        (_, Ending::Crashed(_)) if end == AttemptEnd::Signaled => CodePath::EndedBySignal,
+        (_, Ending::Stopped | Ending::StoppedAgain) => CodePath::GivenBack,
+        (_, Ending::Refused) => CodePath::RefusedMoves,
+        (_, Ending::ExecutorLost) => CodePath::MovedAfterLease,
         _ => return,
     });
 }

@@ -3,7 +3,7 @@
 use super::moving;
 use crate::{
     limits::{HEARTBEAT_SPECIFICATIONS, PAIR_VALUE_BYTES, REQUEST_BYTES, piece},
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     state::{
         jobs::{
             controller::images,
@@ -39,7 +39,7 @@ pub(crate) fn set(
 
         let known = started.contains(&(key.job.as_str(), key.number, task.epoch));
         let tell = !known && specifications < piece(HEARTBEAT_SPECIFICATIONS) && bytes < REQUEST_BYTES;
-        mark::hit_if(!known && !tell, CoverageMark::SpecificationWaits);
+        mark::reach_if(!known && !tell, CodePath::SpecificationWaits);
         let launched = if tell { tables.launch(view, key) } else { Ok(None) };
         let specification = launched.map_err(|error| failure.replace(error)).unwrap_or_default();
         if tell {

@@ -7,7 +7,7 @@ use super::{aside, find, handle};
 use crate::{
     level::V2_LEVEL,
     limits::DRAINED_EXECUTORS,
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     refuse::precondition,
     state::{
         RecordId,
@@ -39,7 +39,7 @@ pub(crate) fn drain(
     let fleet = &txn.tables().fleet;
     let same = |other: &&pb::DrainedExecutor| is_same(level, other, &machine);
     for away in fleet.all_drained().filter(same).cloned().collect::<Vec<_>>() {
-        mark::hit(CoverageMark::DrainedAway);
+        mark::reach(CodePath::DrainedAway);
         let id = ExecutorId(away.executor);
         if is_undrain {
             txn.delete::<pb::DrainedExecutor>(&id);
@@ -109,7 +109,7 @@ fn is_same(level: u32, one: &pb::DrainedExecutor, other: &pb::DrainedExecutor) -
 /// Removes an executor as feature level 1 does: its heartbeats are refused, and it is gone when its lease expires.
 pub(crate) fn remove_at_once(txn: &mut Txn<'_>, id: ExecutorId) -> Result<(), pb::Refusal> {
     let executor = find(txn, id)?;
-    mark::hit_if(executor.removing, CoverageMark::RemovedTwice);
+    mark::reach_if(executor.removing, CodePath::RemovedTwice);
     handle(txn, id, Event::Removed);
     Ok(())
 }
@@ -126,7 +126,7 @@ pub(crate) fn remove_empty(txn: &mut Txn<'_>) {
 
     let empty = |id: &&ExecutorId| tables.jobs.slots.used(**id) == 0;
     for id in tables.fleet.leaving.iter().filter(empty).copied().collect::<Vec<_>>() {
-        mark::hit(CoverageMark::DrainLeft);
+        mark::reach(CodePath::DrainLeft);
         handle(txn, id, Event::Removed);
     }
 }
@@ -136,7 +136,7 @@ pub(crate) fn remember_drain(txn: &mut Txn<'_>, id: ExecutorId) {
     let fleet = &txn.tables().fleet;
     let Some(gone) = fleet.get(id).filter(|executor| executor.drain != 0).map(away) else { return };
     if registrations(txn, &gone).iter().any(|executor| executor.id != id.0) {
-        mark::hit(CoverageMark::DrainBackBefore);
+        mark::reach(CodePath::DrainBackBefore);
         return;
     }
 
@@ -175,14 +175,14 @@ pub(crate) fn restore_drain(
 
     let id = known.executor;
     if known.drain() == ExecutorDrain::Leaving {
-        mark::hit(CoverageMark::DrainKeptOut);
+        mark::reach(CodePath::DrainKeptOut);
         return Err(precondition(format!(
             "executor {} was removed when its id was {id}: run `quorate executor undrain {id}` to let it come back",
             known.name
         )));
     }
 
-    mark::hit(CoverageMark::DrainComesBack);
+    mark::reach(CodePath::DrainComesBack);
     if fleet.drained(ExecutorId(id)).is_some() {
         txn.delete::<pb::DrainedExecutor>(&ExecutorId(id));
     }

@@ -23,7 +23,7 @@ use super::{
 use crate::{
     level::{DEDICATED_LEVEL, JOBS_LEVEL, OPERATED_LEVEL},
     limits::{EXECUTORS, FLEET},
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     offer,
     refuse::{exhausted, not_found, precondition, stale},
     state::{
@@ -68,14 +68,14 @@ pub(crate) fn register(
     if let Some(former) = txn.tables().fleet.get(ended.0)
         && former.incarnation == ended.1.0
     {
-        mark::hit(CoverageMark::RegisterReplaces);
+        mark::reach(CodePath::RegisterReplaces);
         let lease = LeaseId(former.lease);
         handle(txn, ended.0, Event::Left);
         txn.release_lease(lease);
     }
-    mark::hit_when(
+    mark::reach_when(
         || ended.0.0 != 0 && txn.tables().fleet.get(ended.0).is_none(),
-        CoverageMark::RegisterAfterExpiry,
+        CodePath::RegisterAfterExpiry,
     );
 
     let limit = if txn.level() >= JOBS_LEVEL { FLEET } else { EXECUTORS };
@@ -118,7 +118,7 @@ pub(crate) fn deregister(txn: &mut Txn<'_>, id: ExecutorId, incarnation: Incarna
     }
 
     let lease = LeaseId(executor.lease);
-    mark::hit(CoverageMark::Deregistered);
+    mark::reach(CodePath::Deregistered);
     handle(txn, id, Event::Left);
     txn.release_lease(lease);
     Ok(Body::DeregisterExecutor(pb::DeregisterExecutorReply {}))
@@ -176,8 +176,8 @@ fn carry_out(txn: &mut Txn<'_>, id: ExecutorId, next: Liveness, effect: Effect) 
 fn fail_over(txn: &mut Txn<'_>, id: ExecutorId, ending: Ending) {
     let lost = ending == Ending::ExecutorLost;
     let held: Vec<_> = txn.tables().jobs.slots.held(id).cloned().collect();
-    mark::hit_if(lost && !held.is_empty(), CoverageMark::ExecutorLostHolding);
-    mark::hit_if(!lost && !held.is_empty(), CoverageMark::ExecutorLeftHolding);
+    mark::reach_if(lost && !held.is_empty(), CodePath::ExecutorLostHolding);
+    mark::reach_if(!lost && !held.is_empty(), CodePath::ExecutorLeftHolding);
     for key in &held {
         attempts::executor_gone(txn, key, ending);
     }
@@ -206,7 +206,7 @@ pub(crate) fn downgrade_blocker(tables: &Tables, level: u32) -> Option<pb::Refus
 
 pub(crate) fn find(txn: &Txn<'_>, id: ExecutorId) -> Result<Arc<pb::Executor>, pb::Refusal> {
     let executor = txn.tables().fleet.executors.get(&id);
-    mark::hit_if(executor.is_none(), CoverageMark::ExecutorUnknown);
+    mark::reach_if(executor.is_none(), CodePath::ExecutorUnknown);
     executor
         .cloned()
         .ok_or_else(|| not_found(format!("executor {id}: there is none; ids are never used again")))

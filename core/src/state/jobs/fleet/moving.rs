@@ -6,7 +6,7 @@
 
 use crate::{
     level::{SAFEGUARDS_LEVEL, V2_LEVEL},
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     state::{
         jobs::{
             facts::{StopCause, Task},
@@ -39,7 +39,7 @@ enum Hindrance {
 pub(crate) fn moves(tables: &Tables, view: &View<'_>, executor: ExecutorId, key: &TaskKey) -> bool {
     let Some(executor) = tables.fleet.get(executor).filter(|it| is_emptied(it)) else { return false };
     if ClusterTime(executor.drain_deadline_ms) <= view.time {
-        mark::hit(CoverageMark::DrainOver);
+        mark::reach(CodePath::DrainOver);
         return true;
     }
 
@@ -48,7 +48,7 @@ pub(crate) fn moves(tables: &Tables, view: &View<'_>, executor: ExecutorId, key:
     }
 
     let moves = hindrance(tables, view, ExecutorId(executor.id), key).is_none();
-    mark::hit_if(moves, CoverageMark::DrainMoves);
+    mark::reach_if(moves, CodePath::DrainMoves);
     moves
 }
 
@@ -89,7 +89,7 @@ pub(crate) fn begin_moves(txn: &mut Txn<'_>) {
     let ready = firsts.filter(|(executor, key)| hindrance(txn.tables(), &view, *executor, key).is_none());
 
     for key in Vec::from_iter(ready.map(|(_, key)| key.clone())) {
-        mark::hit(CoverageMark::DrainMoves);
+        mark::reach(CodePath::DrainMoves);
         task::stop(txn, &key, StopCause::Drained);
     }
 }

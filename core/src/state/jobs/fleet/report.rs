@@ -3,7 +3,7 @@
 use super::attempts;
 use crate::{
     limits::REQUEST_BYTES,
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     state::jobs::{
         lifecycle::{reservations, task::End},
         states::is_held,
@@ -33,7 +33,7 @@ pub(crate) fn apply(
         }
 
         let Some(key) = changes(txn.tables(), id, &report) else {
-            mark::hit(CoverageMark::ReportOutdated);
+            mark::reach(CodePath::ReportOutdated);
             continue;
         };
         if report.phase() == AttemptPhase::Ended {
@@ -71,8 +71,8 @@ fn changes(tables: &Tables, id: ExecutorId, report: &pb::AttemptReport) -> Optio
 
     let other = task.epoch != attempt.epoch;
     if !is_held(task.state()) || task.executor != id.0 || other {
-        mark::hit_if(task.executor != id.0, CoverageMark::ReportNotHeld);
-        mark::hit_if(task.executor == id.0 && task.epoch != attempt.epoch, CoverageMark::ReportOldAttempt);
+        mark::reach_if(task.executor != id.0, CodePath::ReportNotHeld);
+        mark::reach_if(task.executor == id.0 && task.epoch != attempt.epoch, CodePath::ReportOldAttempt);
         return None;
     }
 

@@ -7,7 +7,7 @@ use super::{
 use crate::{
     level::SAFEGUARDS_LEVEL,
     limits::{EXPIRIES, FORGOTTEN_JOBS, JOB_ID_TRIES, JOBS, TASKS, piece},
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     refuse::{already_exists, exhausted, precondition},
     state::{
         feature::Outcome,
@@ -88,7 +88,7 @@ pub(crate) fn has_room(tables: &Tables, more_jobs: usize, more_tasks: u32) -> Re
 
 /// The refusal of an id that another job has.
 pub(crate) fn taken(id: &JobId) -> pb::Refusal {
-    mark::hit(CoverageMark::JobExists);
+    mark::reach(CodePath::JobExists);
     already_exists(format!("job {id}: there is one of this id; choose another, or delete it"))
 }
 
@@ -129,7 +129,7 @@ pub(crate) fn cancel(txn: &mut Txn<'_>, id: &JobId, timeout_ms: u64) -> bool {
 
 /// Cancels a job with its children. Returns whether its cancel begins now; a repeated cancel can only shorten the deadline.
 pub(crate) fn begin_cancel(txn: &mut Txn<'_>, id: &JobId, timeout_ms: u64) -> bool {
-    mark::hit_when(|| txn.tables().jobs.job(id).is_none(), CoverageMark::JobUnknown);
+    mark::reach_when(|| txn.tables().jobs.job(id).is_none(), CodePath::JobUnknown);
     let effect = handle(txn, id, Event::CancelRequested { timeout_ms }, None);
     matches!(effect, Effect::Cancel { step: CancelStep::Begin, .. })
 }
@@ -151,14 +151,14 @@ fn cancel_with_children(txn: &mut Txn<'_>, id: &JobId, next: NextState, timeout_
             settle(txn, id);
         }
         CancelStep::ShortenDeadline if deadline < job.cancel_deadline_ms => {
-            mark::hit(CoverageMark::CancelSooner);
+            mark::reach(CodePath::CancelSooner);
             job.cancel_deadline_ms = deadline;
             txn.put(id, job);
         }
-        CancelStep::ShortenDeadline => mark::hit(CoverageMark::CancelLater),
+        CancelStep::ShortenDeadline => mark::reach(CodePath::CancelLater),
         CancelStep::AlreadyEnded => {
-            mark::hit_if(job.state() == JobState::Finished, CoverageMark::CancelMeetsFinished);
-            mark::hit_if(job.state() == JobState::Failed, CoverageMark::CancelMeetsFailed);
+            mark::reach_if(job.state() == JobState::Finished, CodePath::CancelMeetsFinished);
+            mark::reach_if(job.state() == JobState::Failed, CodePath::CancelMeetsFailed);
         }
     }
 }
@@ -169,9 +169,9 @@ pub(crate) fn force(txn: &mut Txn<'_>, ids: &[JobId]) {
         let Ok(job) = get(txn, id) else { continue };
         let due = ClusterTime(job.cancel_deadline_ms) <= txn.time;
         if due && handle(txn, id, Event::CancelOverdue, None) != Effect::Ignore {
-            mark::hit_if(txn.tables().jobs.counts(id).finished > 0, CoverageMark::CancelWhole);
+            mark::reach_if(txn.tables().jobs.counts(id).finished > 0, CodePath::CancelWhole);
         } else {
-            mark::hit(CoverageMark::ForceLate);
+            mark::reach(CodePath::ForceLate);
         }
     }
 }
@@ -181,7 +181,7 @@ pub(crate) fn delete(txn: &mut Txn<'_>, id: &JobId) -> Outcome {
     let job = get(txn, id)?;
     let ended = is_terminal(job.state());
     if !ended {
-        mark::hit(CoverageMark::DeleteTooSoon);
+        mark::reach(CodePath::DeleteTooSoon);
         let state = match job.state() {
             // Answers are part of the state, so their words are those of the feature level.
             state if txn.level() < SAFEGUARDS_LEVEL => format!("in state {}", state.as_str_name()),
@@ -207,7 +207,7 @@ pub(crate) fn delete(txn: &mut Txn<'_>, id: &JobId) -> Outcome {
 pub(crate) fn forget(txn: &mut Txn<'_>, ids: &[JobId]) {
     for id in ids.iter().take(piece(FORGOTTEN_JOBS)) {
         if txn.tables().jobs.is_forgettable(id, txn.time) {
-            mark::hit(CoverageMark::JobForgotten);
+            mark::reach(CodePath::JobForgotten);
             delete_with_children(txn, id);
         }
     }
@@ -261,9 +261,9 @@ fn start(txn: &mut Txn<'_>, id: &JobId, next: NextState) {
 
 /// Fails a job with its children, and cancels the tasks that have not ended.
 pub(crate) fn fail(txn: &mut Txn<'_>, id: &JobId, cause: FailCause) {
-    mark::hit_when(
+    mark::reach_when(
         || txn.tables().jobs.tasks(id, 0).any(|(_, task)| is_held(task.state())),
-        CoverageMark::JobFailsWhole,
+        CodePath::JobFailsWhole,
     );
     handle(txn, id, Event::FatalError, Some(cause));
 }
@@ -278,7 +278,7 @@ pub(crate) fn settle(txn: &mut Txn<'_>, id: &JobId) {
         return;
     }
 
-    mark::hit_if(job.state() == JobState::Canceling && counts.finished > 0, CoverageMark::CancelWhole);
+    mark::reach_if(job.state() == JobState::Canceling && counts.finished > 0, CodePath::CancelWhole);
     handle(txn, id, Event::Idle(Work::of(job, &counts)), None);
 }
 
@@ -373,9 +373,9 @@ fn free_id(txn: &Txn<'_>) -> Result<JobId, pb::Refusal> {
     let names = core::iter::once(format!("job-{index}"))
         .chain((2..=JOB_ID_TRIES).map(|n| format!("job-{index}-{n}")));
     let mut ids = names.filter_map(|name| JobId::parse(&name));
-    mark::hit_when(
+    mark::reach_when(
         || JobId::parse(&format!("job-{index}")).is_some_and(|id| txn.tables().jobs.job(&id).is_some()),
-        CoverageMark::JobIdTaken,
+        CodePath::JobIdTaken,
     );
 
     ids.find(|id| txn.tables().jobs.job(id).is_none()).ok_or_else(|| {

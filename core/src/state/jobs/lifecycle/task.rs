@@ -3,7 +3,7 @@
 use super::{ports, reservations};
 use crate::{
     limits::MESSAGE_BYTES,
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     state::jobs::{
         facts::{Start, StopCause, Task},
         states::{
@@ -48,7 +48,7 @@ pub(crate) fn assign(txn: &mut Txn<'_>, key: &TaskKey, executor: ExecutorId, bec
     }
 
     if txn.tables().jobs.reservations.claims.contains(key) {
-        mark::hit(CoverageMark::ClaimNeedless);
+        mark::reach(CodePath::ClaimNeedless);
         reservations::release(txn, key);
     }
 
@@ -58,8 +58,8 @@ pub(crate) fn assign(txn: &mut Txn<'_>, key: &TaskKey, executor: ExecutorId, bec
         task.version = version;
         task.failures = 0;
     }
-    mark::hit_if(task.failures > 0, CoverageMark::BackoffWaited);
-    mark::hit_if(task.moves > 0 && task.last_executor != executor.0, CoverageMark::MovedPlaced);
+    mark::reach_if(task.failures > 0, CodePath::BackoffWaited);
+    mark::reach_if(task.moves > 0 && task.last_executor != executor.0, CodePath::MovedPlaced);
 
     // The epoch is the entry's index, so it grows even across jobs with the same id, and never names an earlier job's attempt.
     task.epoch = txn.index.0;
@@ -82,7 +82,7 @@ pub(crate) fn cancel(txn: &mut Txn<'_>, key: &TaskKey) {
     }
 
     if effect == Effect::AbandonAttempt {
-        mark::hit(CoverageMark::CanceledHeld);
+        mark::reach(CodePath::CanceledHeld);
         let job = txn.tables().jobs.job(&key.job);
         let is_overdue = job.is_some_and(|job| (1..=txn.time.0).contains(&job.cancel_deadline_ms));
         reservations::keep_while_ending(txn, key, &task, is_overdue);

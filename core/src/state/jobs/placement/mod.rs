@@ -20,7 +20,7 @@ use super::{
 use crate::{
     level::{SAFEGUARDS_LEVEL, V2_LEVEL, searched_placements},
     limits::{ENTRY_PLACEMENTS, PLACEMENTS, piece},
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     state::jobs::{states::failed_twice_on, tables::Tables},
     types::{ClusterTime, ExecutorId, TaskKey},
 };
@@ -204,7 +204,7 @@ fn place_submitted(txn: &mut Txn<'_>, key: &TaskKey, slots: u32) -> bool {
     let avoid = jobs.task(key).and_then(avoided);
     let Some(executor) = jobs.slots.choose(slots, &key.job, avoid) else { return false };
 
-    mark::hit_when(|| jobs.legacy.has_larger_than_room(&jobs.slots), CoverageMark::SmallPassesLarge);
+    mark::reach_when(|| jobs.legacy.has_larger_than_room(&jobs.slots), CodePath::SmallPassesLarge);
     task::assign(txn, key, executor, String::new());
     true
 }

@@ -10,7 +10,7 @@ use crate::{
     limits::{
         CLAIMS, ENTRY_PLACEMENTS, PLACEMENT_TIES, PREEMPTION_DELAY_MS, PREEMPTION_PAUSE_MS, PREEMPTION_SCAN,
     },
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     state::{
         RecordId,
         jobs::{
@@ -303,7 +303,7 @@ fn claim_count(txn: &Txn<'_>) -> usize {
 }
 
 fn preempt(txn: &mut Txn<'_>, key: &TaskKey, executor: ExecutorId, victims: Vec<Victim>) {
-    mark::hit_if(victims.len() > 1, CoverageMark::PreemptedSeveral);
+    mark::reach_if(victims.len() > 1, CodePath::PreemptedSeveral);
     for victim in victims {
         if !victim.is_task {
             room::release(txn, &victim.key.job, executor);
@@ -311,7 +311,7 @@ fn preempt(txn: &mut Txn<'_>, key: &TaskKey, executor: ExecutorId, victims: Vec<
         }
 
         if victim.is_held {
-            mark::hit(CoverageMark::Preempted);
+            mark::reach(CodePath::Preempted);
             task::stop(txn, &victim.key, StopCause::Preempted);
         } else {
             reservations::release(txn, &victim.key);

@@ -12,7 +12,7 @@ mod tests;
 
 use super::facts::Task;
 use crate::{
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     offer::SLOTS,
     refuse::not_found,
     types::{ExecutorId, JobId, TaskKey},
@@ -130,6 +130,6 @@ pub(crate) fn shortened(mut text: String, bytes: usize) -> String {
 
 /// The refusal for a job that does not exist.
 pub(crate) fn missing(id: impl core::fmt::Display) -> pb::Refusal {
-    mark::hit(CoverageMark::JobUnknown);
+    mark::reach(CodePath::JobUnknown);
     not_found(format!("job {id}: there is none of this id"))
 }

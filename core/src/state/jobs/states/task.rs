@@ -10,7 +10,7 @@ use crate::{
     backoff,
     level::OPERATED_LEVEL,
     limits::EXECUTOR_UNABLE,
-    mark::{self, CoverageMark},
+    mark::{self, CodePath},
     state::jobs::{
         facts::{Job, StopCause, Task},
         states::is_batch,
@@ -239,7 +239,7 @@ impl RetryState {
     fn count_failure(self) -> Failures {
         let Failures { mut recent, total } = self.failures;
         if self.online_ms != 0 && self.online_ms >= self.policy.reset_after_ms {
-            mark::hit_if(recent > 0, CoverageMark::BackoffReset);
+            mark::reach_if(recent > 0, CodePath::BackoffReset);
             recent = 0;
         }
         Failures { recent: recent.saturating_add(1), total: total.saturating_add(1) }
@@ -250,7 +250,7 @@ impl RetryState {
         let limit = self.policy.max_failures;
 
         if limit != 0 && failures.recent >= limit {
-            mark::hit(CoverageMark::FailedForGood);
+            mark::reach(CodePath::FailedForGood);
             (Failed, Effect::EndAttempt(FollowUp::FailJob { failures }))
         } else {
             self.retry(failures)
@@ -260,7 +260,7 @@ impl RetryState {
     fn retry(self, failures: Failures) -> (TaskState, Effect) {
         let pb::RetryPolicy { max_failures, backoff_max_ms, .. } = self.policy;
         let wait_ms = backoff::wait_ms(&self.policy, failures.recent);
-        mark::hit_if(failures.recent > 1 && wait_ms == backoff_max_ms, CoverageMark::BackoffLongest);
+        mark::reach_if(failures.recent > 1 && wait_ms == backoff_max_ms, CodePath::BackoffLongest);
 
         (Pending, Effect::EndAttempt(FollowUp::Retry { failures, wait_ms, max_failures }))
     }

@@ -1,24 +1,37 @@
 //! Marks of the simulator itself: they show that faults had an effect, and that clients, jobs and settings varied
 //! enough. A mark that no seed reaches is a gap in the generator. The core has its own marks: `quorate_core::mark`.
+//!
+//! To add a mark, append a row to the table, and call [`SimCounts::hit`] where it is reached. Other crates see
+//! only the types of the same names in [`released`].
 
-use std::collections::BTreeMap;
+pub(crate) mod released;
 
-/// Declares the marks, each with a name and a description.
+/// Declares [`SimMark`] from all rows, and the frozen [`released::SimMark`] from the rows above `[open]`.
 macro_rules! sim_marks {
-    ($($name:ident = $text:literal,)*) => {
+    ($($old:ident = $old_text:literal,)* [open] $($name:ident = $text:literal,)*) => {
         /// A situation that a good simulation reaches.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-        #[allow(missing_docs, reason = "the text that is printed says it")]
-        pub enum SimMark { $($name,)* }
+        pub(crate) enum SimMark { $($old,)* $($name,)* }
 
         impl SimMark {
             /// All marks.
-            pub const ALL: &'static [Self] = &[$(Self::$name,)*];
+            pub(crate) const ALL: &'static [Self] = &[$(Self::$old,)* $(Self::$name,)*];
 
             /// The description.
-            #[must_use]
-            pub const fn text(self) -> &'static str {
-                match self { $(Self::$name => $text,)* }
+            pub(crate) const fn text(self) -> &'static str {
+                match self { $(Self::$old => $old_text,)* $(Self::$name => $text,)* }
+            }
+        }
+
+        mod frozen {
+            /// A situation that a good simulation reaches. This enum has the marks of release 0.4.0.
+            #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+            #[allow(missing_docs, reason = "the text that is printed says it")]
+            pub enum SimMark { $($old,)* }
+
+            impl SimMark {
+                /// All marks of this enum.
+                pub const ALL: &'static [Self] = &[$(Self::$old,)*];
             }
         }
     };
@@ -213,98 +226,49 @@ sim_marks! {
     RecoveryUnfit = "recovery: the directory that was wanted was not fit",
     RecoveryOrphans = "recovery: processes of the cluster that was given up ran on",
     SettleExecutorLost = "settle: an executor outside of the core was gone for good",
-}
 
-macro_rules! added_marks {
-    ($($(#[$attribute:meta])* $name:ident = $text:literal,)*) => {
-        /// A mark that was added after [`SimMark`] was released.
-        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-        pub(crate) enum AddedMark { $($(#[$attribute])* $name,)* }
-
-        impl AddedMark {
-            pub(crate) const ALL: &'static [Self] = &[$($(#[$attribute])* Self::$name,)*];
-
-            pub(crate) fn text(self) -> &'static str {
-                match self { $($(#[$attribute])* Self::$name => $text,)* }
-            }
-        }
-    };
-}
-
-added_marks! {
-    #[cfg(test)]
-    Tried = "knob: only tests reach this",
+    // The rows above are released, and must not change. Add new rows at the end.
+    [open]
 }
 
 /// How often each mark was reached.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SimCounts {
-    released: [u64; SimMark::ALL.len()],
-    /// Those of the added marks, by text.
-    added: BTreeMap<&'static str, u64>,
-}
+pub(crate) struct SimCounts([u64; SimMark::ALL.len()]);
 
 impl Default for SimCounts {
     fn default() -> Self {
-        Self { released: [0; SimMark::ALL.len()], added: BTreeMap::new() }
+        Self([0; SimMark::ALL.len()])
     }
 }
 
 impl SimCounts {
     /// Counts a mark.
-    pub const fn hit(&mut self, mark: SimMark) {
-        self.released[mark as usize] += 1;
-    }
-
-    /// Counts an added mark.
-    #[cfg_attr(not(test), allow(dead_code, reason = "no mark was added yet"))]
-    pub(crate) fn hit_added(&mut self, mark: AddedMark) {
-        *self.added.entry(mark.text()).or_default() += 1;
+    pub(crate) const fn hit(&mut self, mark: SimMark) {
+        self.0[mark as usize] += 1;
     }
 
     /// Counts a mark if the condition holds.
-    pub const fn hit_if(&mut self, condition: bool, mark: SimMark) {
+    pub(crate) const fn hit_if(&mut self, condition: bool, mark: SimMark) {
         if condition {
             self.hit(mark);
         }
     }
 
     /// How often a mark was reached.
-    #[must_use]
-    pub const fn of(&self, mark: SimMark) -> u64 {
-        self.released[mark as usize]
+    pub(crate) const fn of(&self, mark: SimMark) -> u64 {
+        self.0[mark as usize]
     }
 
     /// Adds other counts.
-    pub fn add(&mut self, other: &Self) {
-        for (count, more) in self.released.iter_mut().zip(other.released) {
+    pub(crate) fn add(&mut self, other: &Self) {
+        for (count, more) in self.0.iter_mut().zip(other.0) {
             *count += more;
-        }
-        for (text, more) in &other.added {
-            *self.added.entry(text).or_default() += more;
         }
     }
 
     /// The marks that were reached, with their counts.
-    pub fn reached(self) -> impl Iterator<Item = (&'static str, u64)> {
-        let counts = SimMark::ALL.iter().map(|mark| mark.text()).zip(self.released);
-        counts.filter(|(_, count)| *count > 0).chain(self.added)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_added_mark_is_counted_and_listed_like_a_released_one() {
-        let mut counts = SimCounts::default();
-        counts.hit(SimMark::CutLost);
-        counts.hit_added(AddedMark::Tried);
-        counts.add(&counts.clone());
-
-        let reached = Vec::from_iter(counts.reached());
-        assert_eq!(reached, [(SimMark::CutLost.text(), 2), (AddedMark::Tried.text(), 2)]);
-        assert!(crate::metrics::reached_marks::all().any(|text| text == AddedMark::Tried.text()));
+    pub(crate) fn reached(self) -> impl Iterator<Item = (&'static str, u64)> {
+        let counts = SimMark::ALL.iter().map(|mark| mark.text()).zip(self.0);
+        counts.filter(|(_, count)| *count > 0)
     }
 }

@@ -10,7 +10,7 @@
 //! Performance is measured in simulated time ([`latency`]) and in exact counts ([`meter`]).
 
 pub mod latency;
-pub mod marks;
+pub(crate) mod marks;
 pub(crate) mod meter;
 pub(crate) mod option_coverage;
 pub mod reached_marks;

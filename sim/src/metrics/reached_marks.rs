@@ -1,10 +1,10 @@
 //! The marks that seeds have reached, those of the core (`quorate_core::mark`) and of the simulator. A mark is identified by its text.
 
-use crate::metrics::{
-    marks::{AddedMark, SimMark},
-    seed_set::Seeds,
+use crate::metrics::{marks::SimMark, seed_set::Seeds};
+use quorate_core::{
+    mark::{self, CodePath},
+    point::FaultPoint,
 };
-use quorate_core::mark::{self, CoverageMark};
 use std::collections::BTreeMap;
 
 /// How often one run reached each mark.
@@ -16,24 +16,25 @@ pub fn all() -> impl Iterator<Item = &'static str> {
 }
 
 fn of_core() -> impl Iterator<Item = &'static str> {
-    CoverageMark::ALL.iter().map(|mark| mark.text())
+    let paths = CodePath::ALL.iter().map(|path| path.text());
+    // The marks of the released fault points are among the code paths.
+    let points = FaultPoint::ALL.iter().map(|point| point.mark_text());
+    paths.chain(points.filter(|text| CodePath::ALL.iter().all(|path| path.text() != *text)))
 }
 
 fn of_simulator() -> impl Iterator<Item = &'static str> {
-    let released = SimMark::ALL.iter().map(|mark| mark.text());
-    released.chain(AddedMark::ALL.iter().map(|mark| mark.text()))
+    SimMark::ALL.iter().map(|mark| mark.text())
 }
 
 /// Resets the core's counters of this thread, before a run.
 pub fn clear() {
-    let _ = mark::take();
+    let _ = mark::take_reached();
 }
 
 /// The marks of the core that this thread has reached since [`clear`].
 #[must_use]
 pub fn take() -> Hits {
-    let counts = CoverageMark::ALL.iter().zip(mark::take());
-    counts.filter(|(_, count)| *count > 0).map(|(mark, count)| (mark.text(), count)).collect()
+    mark::take_reached()
 }
 
 /// One mark over many seeds.
@@ -143,11 +144,11 @@ mod tests {
     #[test]
     fn hits_are_taken_once_and_counted_by_seed() {
         clear();
-        mark::hit(CoverageMark::ElectionWon);
-        mark::hit(CoverageMark::ElectionWon);
-        mark::hit_if(false, CoverageMark::ElectionLost);
+        mark::reach(CodePath::ElectionWon);
+        mark::reach(CodePath::ElectionWon);
+        mark::reach_if(false, CodePath::ElectionLost);
         let hits = take();
-        assert_eq!(hits, Hits::from([(CoverageMark::ElectionWon.text(), 2)]));
+        assert_eq!(hits, Hits::from([(CodePath::ElectionWon.text(), 2)]));
         assert_eq!(take(), Hits::new());
         let mut marks = Marks::default();
         marks.add(7, &hits);
@@ -155,17 +156,17 @@ mod tests {
         marks.add(10, &Hits::new());
         assert_eq!((marks.reached().0, marks.ran.len()), (1, 3));
         let (text, reached) = marks.rarest().pop().unwrap();
-        assert_eq!((text, reached.hits, reached.seeds.len()), (CoverageMark::ElectionWon.text(), 4, 2));
+        assert_eq!((text, reached.hits, reached.seeds.len()), (CodePath::ElectionWon.text(), 4, 2));
         assert_eq!(marks.rarest()[0].1.hits, 0);
     }
 
     #[test]
     fn marks_of_the_simulator_are_asked_for_only_where_runs_reach_them() {
         let mut marks = Marks::default();
-        marks.add(1, &Hits::from([(CoverageMark::ElectionWon.text(), 2)]));
-        assert_eq!(marks.reached(), (1, CoverageMark::ALL.len()));
+        marks.add(1, &Hits::from([(CodePath::ElectionWon.text(), 2)]));
+        assert_eq!(marks.reached(), (1, of_core().count()));
         marks.add(2, &Hits::from([(SimMark::ThreeMasters.text(), 1)]));
-        assert_eq!(marks.reached(), (2, CoverageMark::ALL.len() + SimMark::ALL.len() + AddedMark::ALL.len()));
+        assert_eq!(marks.reached(), (2, of_core().count() + SimMark::ALL.len()));
         marks.add(3, &Hits::from([(SimMark::ThreeMasters.text(), 1), (SimMark::CutLost.text(), 1)]));
         assert_eq!(marks.reached(), (3, all().count()));
         assert_eq!(

@@ -153,7 +153,9 @@ pub(crate) fn of_input(input: &FullInput) -> Cow<'_, Input> {
             })
         }
         // These promise nothing.
-        FullInput::History(_) | FullInput::Provenance(_) => Cow::Owned(Input::Peer(Box::default())),
+        FullInput::History(_) | FullInput::Provenance(_) | FullInput::FaultPoint { .. } => {
+            Cow::Owned(Input::Peer(Box::default()))
+        }
         other => unreachable!("no oracle knows the input {other:?}"),
     }
 }

@@ -21,7 +21,7 @@ use quorate_core::{
     FullInput, Input, Node,
     contract::Config,
     node::Divergence,
-    point::Failpoint,
+    point::{Failpoint, FaultPoint},
     tape::TapeWriter,
     types::{CallKey, ClusterId, Index, NodeId, RequestKey, StorageId, Term, WriteId},
 };
@@ -147,6 +147,8 @@ pub struct Master {
     pub program: u32,
     /// What its directory says about its history. Only that of a restored or recovered cluster is kept.
     pub(crate) provenance: Option<Box<v2::Provenance>>,
+    /// Like `points`, for the fault points that the released type of that field cannot hold.
+    later_points: Vec<(usize, FaultPoint, u32)>,
     input_buffer: InputBuffer<FullInput>,
     next_request: u64,
 }
@@ -188,6 +190,7 @@ impl Master {
             batch: None,
             batches: 0,
             points: Vec::new(),
+            later_points: Vec::new(),
             stalls: 0,
             hung: Vec::new(),
             joins_syncs: 0,
@@ -235,8 +238,40 @@ impl Master {
     /// How a fault point is set: it fires once in this many times; 0 = never.
     #[must_use]
     pub fn fires(&self, point: Failpoint) -> u32 {
-        let on = self.points.iter().rev().find(|(_, other, _)| *other == point);
-        on.map_or(0, |(_, _, one_in)| *one_in)
+        self.point_rate(point.into())
+    }
+
+    /// Like [`fires`](Self::fires), for any fault point.
+    pub(crate) fn point_rate(&self, point: FaultPoint) -> u32 {
+        self.active_points().rfind(|(other, _)| *other == point).map_or(0, |(_, one_in)| one_in)
+    }
+
+    /// The fault points that faults have activated, with their rates.
+    pub(crate) fn active_points(&self) -> impl DoubleEndedIterator<Item = (FaultPoint, u32)> {
+        let released = self.points.iter().map(|&(_, point, one_in)| (point.into(), one_in));
+        released.chain(self.later_points.iter().map(|&(_, point, one_in)| (point, one_in)))
+    }
+
+    /// Notes that a fault activates a fault point.
+    pub(crate) fn activate_point(&mut self, fault: usize, point: FaultPoint, one_in: u32) {
+        match point.try_into() {
+            Ok(point) => self.points.push((fault, point, one_in)),
+            Err(point) => self.later_points.push((fault, point, one_in)),
+        }
+    }
+
+    /// Forgets the fault point that a fault has activated.
+    pub(crate) fn deactivate_point(&mut self, fault: usize) {
+        self.points.retain(|(number, ..)| *number != fault);
+        self.later_points.retain(|(number, ..)| *number != fault);
+    }
+
+    /// Forgets all active fault points, and returns them.
+    pub(crate) fn take_points(&mut self) -> Vec<(FaultPoint, u32)> {
+        let points = self.active_points().collect();
+        self.points.clear();
+        self.later_points.clear();
+        points
     }
 
     /// Replaces its directory with an empty one.

@@ -4,7 +4,7 @@ pub use crate::common::endpoint::{Endpoint, PLACES};
 
 use crate::{
     common::random::{Purpose, again, chance, draw, within},
-    metrics::marks::{SimCounts, SimMark},
+    metrics::marks::released::{SimCounts, SimMark},
     plan::{MessageKind, NetworkPlan},
 };
 

@@ -6,7 +6,7 @@ use crate::{
     plan::{Fault, FaultKind, Link, Topology},
 };
 use madsim::runtime::Handle;
-use quorate_core::point::Failpoint;
+use quorate_core::point::FaultPoint;
 use quorate_proto::v1 as pb;
 
 /// The longest delay of a message, in milliseconds. Connecting takes two of them.
@@ -68,7 +68,7 @@ impl Simulation {
                 true
             }
             FaultKind::Point { master, point, one_in } => {
-                let Some(point) = Failpoint::named(point) else { return false };
+                let Some(point) = FaultPoint::named(point) else { return false };
                 let place = usize::from(*master);
                 self.world().masters[place].points.insert(number, (point, *one_in));
                 self.switch_point(place, point).await;
@@ -130,7 +130,7 @@ impl Simulation {
             FaultKind::Point { master, ref point, .. } => {
                 let place = usize::from(master);
                 self.world().masters[place].points.remove(&number);
-                if let Some(point) = Failpoint::named(point) {
+                if let Some(point) = FaultPoint::named(point) {
                     self.switch_point(place, point).await;
                 }
             }

@@ -17,7 +17,7 @@ use crate::{
 use madsim::runtime::{Handle, NodeHandle as MachineHandle};
 use quorate_core::{
     contract::{Config, MemberAddress, Recovered},
-    point::Failpoint,
+    point::FaultPoint,
     random::Rng,
     types::{NodeId, StorageId},
 };
@@ -74,7 +74,7 @@ pub(super) struct Machine {
     /// Whether a sync of this run was made to fail, so that the node may stop.
     pub(super) may_stop: bool,
     /// For each fault the fault point that it activates, and its rate.
-    pub(super) points: BTreeMap<usize, (Failpoint, u32)>,
+    pub(super) points: BTreeMap<usize, (FaultPoint, u32)>,
     /// For each fault the least time of a disk access, in microseconds.
     pub(super) slow: BTreeMap<usize, u64>,
     /// Other faults of its disk.
@@ -388,7 +388,7 @@ impl Simulation {
                 world.masters[place].handle = Some(node.handle());
             }
         }
-        let points: Vec<(Failpoint, u32)> = self.world().masters[place].points.values().copied().collect();
+        let points: Vec<(FaultPoint, u32)> = self.world().masters[place].points.values().copied().collect();
         for (point, _) in points {
             self.switch_point(place, point).await;
         }
@@ -489,7 +489,7 @@ impl Simulation {
     }
 
     /// Sets how often a fault point of a running node fires.
-    pub(super) async fn switch_point(&self, place: usize, point: Failpoint) {
+    pub(super) async fn switch_point(&self, place: usize, point: FaultPoint) {
         let (handle, one_in) = {
             let world = self.world();
             let master = &world.masters[place];
@@ -497,7 +497,7 @@ impl Simulation {
             (master.handle.clone(), on.map_or(0, |(_, one_in)| *one_in))
         };
         if let Some(handle) = handle {
-            handle.fault_point(point, one_in).await;
+            handle.set_fault_point(point, one_in).await;
         }
     }
 

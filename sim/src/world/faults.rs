@@ -9,7 +9,7 @@ use crate::{
     metrics::marks::SimMark,
     plan::FaultKind,
 };
-use quorate_core::{agent::AgentInput, point::Failpoint, raft::Role};
+use quorate_core::{agent::AgentInput, point::FaultPoint, raft::Role};
 
 impl World {
     pub(super) fn fault_begins(&mut self, fault: usize) {
@@ -69,8 +69,8 @@ impl World {
             | FaultKind::JoinedSyncs { .. }
             | FaultKind::SlowDisk { .. } => self.begin_disk(fault, kind, ends),
             FaultKind::Point { master, point, one_in } => {
-                let Some(point) = Failpoint::named(point) else { return false };
-                self.masters[usize::from(*master)].points.push((fault, point, *one_in));
+                let Some(point) = FaultPoint::named(point) else { return false };
+                self.masters[usize::from(*master)].activate_point(fault, point, *one_in);
                 self.switch_point(usize::from(*master), point);
                 true
             }
@@ -284,15 +284,15 @@ impl World {
             }
             FaultKind::Point { master, ref point, .. } => {
                 let at = usize::from(master);
-                self.masters[at].points.retain(|(number, ..)| *number != fault);
-                if let Some(point) = Failpoint::named(point) {
+                self.masters[at].deactivate_point(fault);
+                if let Some(point) = FaultPoint::named(point) {
                     self.switch_point(at, point);
                 }
             }
             FaultKind::WrongState { master } => {
                 let at = usize::from(master);
-                self.masters[at].points.retain(|(number, ..)| *number != fault);
-                self.switch_point(at, Failpoint::HashWrong);
+                self.masters[at].deactivate_point(fault);
+                self.switch_point(at, FaultPoint::HashWrong);
                 self.restart_diverged();
             }
             FaultKind::SlowDisk { master, .. } => {

@@ -19,7 +19,7 @@ use quorate_core::{
     FullInput, FullOutput, Input, Node, Output,
     contract::{Lane, LogPosition, Snapshot, StopReason},
     level::HISTORIES_LEVEL,
-    point::Failpoint,
+    point::FaultPoint,
     raft::Role,
     tape::{StartRef, TapeWriter},
     trace::TraceEvent,
@@ -95,7 +95,7 @@ impl World {
             self.step_master(at, FullInput::Provenance(stored));
         }
         self.started_from_older(at);
-        for (_, point, _) in self.masters[at].points.clone() {
+        for (point, _) in Vec::from_iter(self.masters[at].active_points()) {
             self.switch_point(at, point);
         }
         for peer in (0..self.masters.len() as u8).filter(|&peer| peer != place) {
@@ -106,9 +106,9 @@ impl World {
     }
 
     /// Sets how often a fault point of a running node fires.
-    pub(super) fn switch_point(&mut self, at: usize, point: Failpoint) {
-        let one_in = self.masters[at].fires(point);
-        self.step_master(at, Input::FaultPoint { point, one_in });
+    pub(super) fn switch_point(&mut self, at: usize, point: FaultPoint) {
+        let one_in = self.masters[at].point_rate(point);
+        self.step_master(at, FullInput::fault_point(point, one_in));
     }
 
     /// Reports the connection to both masters, if their link is open.

@@ -500,7 +500,7 @@ impl World {
             }
         }
         self.counts.extend(self.ledger.situations());
-        self.marks.add(&self.network.marks);
+        self.marks.add(&self.network.marks.all);
         let machines = self.masters.iter().map(Master::line).chain(self.executors.iter().map(Executor::line));
         let violation = self.ledger.full_violation();
         let released = Outcome {

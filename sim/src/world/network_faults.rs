@@ -4,7 +4,7 @@ use super::World;
 use crate::{
     common::endpoint::Endpoint,
     machines::network::{Scope, Trouble},
-    metrics::marks::SimMark,
+    metrics::marks::{self, released::SimMark},
     plan::{FaultKind, Link, MessageKind, Topology, between, both_ways, to_masters},
 };
 
@@ -120,7 +120,7 @@ impl World {
             Topology { masters: self.masters.len() as u8, clients: self.clients.len() as u8, leader };
         let Some(links) = kind.cuts(topology) else { return false };
         if let FaultKind::IsolateLeader { deaf, .. } = kind {
-            self.marks.hit(if *deaf { SimMark::LeaderDeaf } else { SimMark::LeaderIsolated });
+            self.marks.hit(if *deaf { marks::SimMark::LeaderDeaf } else { marks::SimMark::LeaderIsolated });
         }
         self.cut(fault, links);
         true
@@ -145,7 +145,7 @@ impl World {
             if let (Endpoint::Master(one), Endpoint::Master(other), true) = (from, to, open)
                 && one < other
             {
-                self.marks.hit(SimMark::CutReconnected);
+                self.marks.hit(marks::SimMark::CutReconnected);
                 self.connect(one, other);
             }
         }

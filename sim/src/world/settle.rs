@@ -174,7 +174,7 @@ impl World {
             self.masters[at].pauses = 0;
             self.resume_master(at);
         }
-        for (_, point, _) in core::mem::take(&mut self.masters[at].points) {
+        for (point, _) in self.masters[at].take_points() {
             self.switch_point(at, point);
         }
         let run = self.masters[at].run;

@@ -14,7 +14,7 @@ use crate::{
 use quorate_core::{
     Input, Node,
     command::{Command, Proposal},
-    point::Failpoint,
+    point::FaultPoint,
     raft::Role,
     types::{Index, NodeId, Term},
 };
@@ -33,8 +33,8 @@ const AGAIN_AFTER: u64 = 100 * MILLISECOND;
 
 impl World {
     pub(super) fn wrong_state(&mut self, fault: usize, at: usize) -> bool {
-        self.masters[at].points.push((fault, Failpoint::HashWrong, 1));
-        self.switch_point(at, Failpoint::HashWrong);
+        self.masters[at].activate_point(fault, FaultPoint::HashWrong, 1);
+        self.switch_point(at, FaultPoint::HashWrong);
         self.wronged.insert(at);
         true
     }
@@ -230,7 +230,7 @@ impl World {
     pub(super) fn restart_diverged(&mut self) {
         let misjudging = self.misjudging_leader();
         let again = |master: &&Master| {
-            let wrong = master.points.iter().any(|(_, point, _)| *point == Failpoint::HashWrong);
+            let wrong = master.active_points().any(|(point, _)| point == FaultPoint::HashWrong);
             let diverged = master.node.as_ref().is_some_and(|node| node.divergence().is_some());
             (diverged || misjudging == Some(master.place)) && !wrong && !master.outside && master.pauses == 0
         };

@@ -4,7 +4,7 @@ use super::World;
 use crate::{
     common::{event::Event, time::MILLISECOND},
     machines::network::{Scope, Trouble},
-    metrics::marks::SimMark,
+    metrics::marks::{SimMark, released},
     plan::{FaultKind, between, both_ways},
 };
 use quorate_core::types::ExecutorId;
@@ -120,7 +120,7 @@ impl World {
             let trouble = Trouble {
                 scope: Scope::Some(both_ways(&between(&[place], &all))),
                 held_until: turn.min(ends * MILLISECOND).max(self.time),
-                mark: Some(SimMark::SwizzleHeld),
+                mark: Some(released::SimMark::SwizzleHeld),
                 ..Trouble::default()
             };
             self.network.trouble(fault, trouble);

@@ -2,7 +2,7 @@
 
 use super::{PART_POINTS, percent, pick};
 use crate::plan::{Fault, FaultKind, Plan, validate::TIME_MOST_MS};
-use quorate_core::{point::Failpoint, random::Rng};
+use quorate_core::{point::FaultPoint, random::Rng};
 
 /// The percentage of seeds with fault points.
 const SEEDS: u64 = 25;
@@ -15,7 +15,7 @@ pub(super) fn points(plan: &Plan) -> Vec<Fault> {
     let share = *pick(&mut draws, &[5, 15, 40]);
     let masters = plan.masters.clocks.len() as u8;
     let mut faults = Vec::new();
-    for (number, point) in (1..).zip(Failpoint::ALL.iter().filter(|point| point.is_permitted())) {
+    for (number, point) in (1..).zip(FaultPoint::ALL.iter().filter(|point| point.is_permitted())) {
         let mut own = Rng::new(draws.any(), number);
         if !percent(&mut own, share) {
             continue;

@@ -8,7 +8,7 @@ use crate::{
     common::random::MILLION,
     plan::{Fault, FaultKind, Plan},
 };
-use quorate_core::point::Failpoint;
+use quorate_core::point::FaultPoint;
 
 /// The most crashes of one restart loop.
 const RESTARTS: u64 = 1_000;
@@ -65,8 +65,8 @@ impl Plan {
                 range(at("up_ms"), *up_ms, 1, TIME_MOST_MS)
             }
             FaultKind::Point { point, one_in, .. } => {
-                if !Failpoint::named(point).is_some_and(Failpoint::is_permitted) {
-                    let permitted = Failpoint::ALL.iter().filter(|point| point.is_permitted());
+                if !FaultPoint::named(point).is_some_and(FaultPoint::is_permitted) {
+                    let permitted = FaultPoint::ALL.iter().filter(|point| point.is_permitted());
                     let names: Vec<&str> = permitted.map(|point| point.key()).collect();
                     return Err(wrong(
                         at("point"),

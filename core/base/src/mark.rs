@@ -391,6 +391,66 @@ marks! {
 
     // The rows above are released, and must not change. Add new rows at the end.
     [open]
+
+    // Channels
+    ChannelFailsOver = "channel: a channel fails over from a lost writer to another",
+    ChannelRebalanced = "channel: a channel moves from a live writer to a less loaded one",
+    ChannelOrphaned = "channel: a channel loses its writer and no other can take it",
+    ChannelRevoked = "channel: a writer is told to give up a channel that it no longer owns",
+    ChannelResumed = "channel: a new owner resumes a channel from a checkpoint",
+    ChannelReportFenced = "channel: a former owner's report is rejected",
+    EmptySegmentDeleted = "channel: a sealed segment without rows is deleted instead of flushed",
+    ChannelAbandoned = "channel: a channel with reservations has had no report since a writer was lost",
+
+    // Replicas and compactions
+    ReplicaEvictedLoading = "replica: a replica is evicted while it is loading",
+    ReplicaSurplusLoading = "replica: a replica becomes surplus while it is loading",
+    ReplicaLost = "replica: a serving replica is lost with its query node",
+    ReplicaReinstated = "replica: a leaving replica is reinstated on its query node",
+    ReplicaUnplaced = "replica: no query node can take a missing replica",
+    ReplicaRebalanced = "replica: a replica moves from a full query node to an emptier one",
+    ReplicaReportIgnored = "replica: a query node's late or repeated report is ignored",
+    LoadedWhileReleasing = "replica: a collection is loaded again while it is being released",
+    TenantNodesChanged = "replica: a tenant's set of query nodes changes",
+    QueryNodeUndrained = "replica: a query node's drain is undone",
+    CompactionDeleteRejected = "replica: deleting a compacted segment is rejected because it is not loaded yet",
+    CompactionCorrected = "replica: a compacted segment is replaced before it has ever served",
+    CompactionTooEarly = "replica: a compaction is rejected because one of its inputs is not loaded yet",
+    CompactionVerified = "replica: a verified compaction takes effect without a load",
+    LocationTaken = "replica: a segment's location is rejected because another segment has it",
+
+    // Start-first
+    StandInForUpdate = "job: a start-first service needs stand-ins for an update or a restart",
+    StandInForDrain = "job: a start-first service needs a stand-in for a drain",
+    StandInKept = "job: a stand-in keeps serving until the service's own tasks are healthy",
+    StandInFailed = "job: the record of a failed stand-in is kept",
+
+    // Disconnect
+    AbsenceEndedByRestart = "fleet: tasks with disconnect fail over because their executor has restarted",
+    AbsenceEndedByDrain = "fleet: tasks with disconnect fail over because their executor is drained",
+    AbsentTaskReplaced = "task: an absent executor's task is replaced when replace_after has passed",
+    AbsenceExtended = "fleet: an absent executor's lease expires again and its tasks keep running",
+    AbsenceLosesTasks = "fleet: an absent executor keeps some tasks and loses others",
+    AbsentReturns = "fleet: an absent executor returns",
+    HeartbeatDuringExpiry = "node: an executor with disconnect tasks sends a heartbeat while its expiry is being committed",
+    AgentCutOff = "agent: a lease expires and tasks with disconnect keep running",
+    LocalRestartStopped = "agent: a task that failed while cut off is stopped on reconnection because it is not healthy",
+
+    // Values in files
+    HeartbeatNeedsSecret = "node: a heartbeat response needs a secret from a value file",
+    PrefetchUsed = "node: an entry uses values that were prefetched",
+    FetchObsolete = "node: a read for the log completes after a snapshot has replaced the state",
+    ColdReadAbandoned = "node: a read from a value file completes when its request no longer waits",
+    ValuesProbed = "node: a single master reads the values of a write before it proposes the write",
+    TransferForHungRead = "node: a leader transfers its leadership because a read hangs",
+    HungReadAlarm = "node: a master reports an alarm because a read hangs",
+
+    // Adaptive timeouts and early renewals
+    ElectionBackOff = "raft: a node with a slow disk delays its next election",
+    PreCandidateYields = "raft: a pre-candidate yields to a rival",
+    SlowLeaderStays = "raft: a leader with a slow disk stays because its peers are not much faster",
+    RenewedEarly = "lease: a keep-alive is acknowledged before it is committed",
+    EarlyRenewalsInherited = "lease: a new leader renews all key leases because of its predecessor's early renewals",
 }
 
 #[cfg(feature = "marks")]

@@ -19,6 +19,7 @@ use crate::{
     entry::LogPosition,
     fingerprint::Fingerprint,
     limits::{DISK_ALLOWANCE, FASTER_PEERS},
+    mark::{self, CodePath},
     types::{Index, NodeId, Term, Time},
 };
 use core::{cmp::Reverse, time::Duration};
@@ -116,6 +117,7 @@ impl Raft {
     pub(crate) fn back_off(&mut self) {
         let allowance = self.allowance();
         if self.leader.is_none() && self.has_vote && !allowance.is_zero() {
+            mark::reach(CodePath::ElectionBackOff);
             self.reset_election_timer();
             self.election_at = self.election_at + allowance;
             self.pace.quiet_until = self.now + allowance.min(self.timing.election_min);
@@ -135,6 +137,7 @@ impl Raft {
         self.pace.yielded_in = Some(self.term());
         self.election_at = self.election_at.max(self.now + self.timing.election_min + self.allowance());
         if is_rival {
+            mark::reach(CodePath::PreCandidateYields);
             self.role = Role::Follower;
         }
     }
@@ -168,6 +171,10 @@ impl Raft {
         // Voters that this leader cannot reach may form a quorum with those that follow it.
         let hangs = write > self.timing.disk_stall + DISK_ALLOWANCE;
 
+        mark::reach_if(
+            write > self.timing.disk_stall && !self.pace.is_fixed && !are_peers_faster && !hangs,
+            CodePath::SlowLeaderStays,
+        );
         write > self.timing.disk_stall && (self.pace.is_fixed || are_peers_faster || hangs)
     }
 }

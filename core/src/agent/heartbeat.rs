@@ -124,6 +124,7 @@ impl Agent {
             && now >= serving.fence_at
         {
             if self.attempts.any_runs_on() {
+                mark::reach(CodePath::AgentCutOff);
                 serving.fence_at = Time::FAR;
                 return self.attempts.kill_leased(&mut self.outputs);
             }

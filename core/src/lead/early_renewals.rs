@@ -13,6 +13,7 @@
 
 use crate::{
     limits::{KEY_LEASE_GRACE_MS, RENEWED_LEASES, SLOW_COMMIT, SLOW_COMMIT_MEMORY, piece},
+    mark::{self, CodePath},
     state::State,
     types::{ClusterTime, Index, Time},
 };
@@ -43,6 +44,7 @@ impl EarlyRenewals {
     /// Takes over whatever earlier leaders may have acknowledged.
     pub(super) fn inherit(&mut self, state: &State) {
         if state.has_early_renewals() {
+            mark::reach(CodePath::EarlyRenewalsInherited);
             self.recorded_from = Some(state.index());
             self.unproposed.extend(state.key_leases().map(|lease| lease.id));
         }
@@ -80,6 +82,7 @@ impl EarlyRenewals {
     /// Renews a lease in memory, and returns its TTL; 0 if it has ended, or may be about to.
     pub(crate) fn renew(&mut self, time: ClusterTime, state: &State, id: i64) -> i64 {
         let Some(lease) = state.key_lease(id).filter(|lease| !self.may_be_expiring(lease)) else { return 0 };
+        mark::reach(CodePath::RenewedEarly);
         self.promised.insert(id, time.plus_ms(ttl_ms(lease)));
         self.unproposed.insert(id);
         lease.ttl

@@ -5,6 +5,7 @@ use crate::{
     codec,
     command::LogCommand,
     limits::piece,
+    mark::{self, CodePath},
     state::{Needed, ValueError},
     types::Index,
 };
@@ -81,6 +82,7 @@ impl Node {
             if found.is_empty() {
                 return cold;
             }
+            mark::reach(CodePath::PrefetchUsed);
             self.state.values_mut().lend(found);
         }
     }
@@ -137,6 +139,7 @@ impl Node {
     /// Returns false if a leader's snapshot has replaced the state that the part is of.
     fn part_done(&mut self, token: u64) -> bool {
         let is_awaited = self.values.fetches.under_way.remove(&token);
+        mark::reach_if(!is_awaited, CodePath::FetchObsolete);
         self.hand_out_parts();
         is_awaited
     }

@@ -45,6 +45,7 @@ impl Node {
         if executor.removing || !lead.renew(LeaseId(executor.lease), heard) {
             // The entry that ends its lease may keep it, and a refusal as stale would kill all its tasks.
             if !executor.removing && self.state.may_outlive_lease(id) {
+                mark::reach(CodePath::HeartbeatDuringExpiry);
                 return Err(self.unavailable("the end of the executor's lease is being decided"));
             }
 
@@ -85,6 +86,7 @@ impl Node {
             reads_tails,
             reply: reply.clone(),
         };
+        mark::reach_if(failure.is_some(), CodePath::HeartbeatNeedsSecret);
         if failure.is_none() || !self.defer(requester, again()) {
             self.answer_from_state(
                 requester,

@@ -3,7 +3,11 @@
 //! It hands over, and does not just step down: if all disks are slow, nobody takes over, and it goes on renewing leases.
 
 use super::Node;
-use crate::{trace::ClusterEvent, types::Time};
+use crate::{
+    mark::{self, CodePath},
+    trace::ClusterEvent,
+    types::Time,
+};
 use core::time::Duration;
 use std::collections::BTreeMap;
 
@@ -75,12 +79,15 @@ impl Node {
         };
 
         if gives_way {
+            mark::reach_if(matches!(why, ClusterEvent::ReadsHang), CodePath::TransferForHungRead);
             self.values.open.patient_until = self.now.time + HAND_OVER_PAUSE;
             self.trace(why);
         }
     }
 
     pub(super) fn alarm_for_reads(&self) -> Option<String> {
-        self.read_hangs().then(|| "a read of a value file does not return: look at the disk".to_owned())
+        let hangs = self.read_hangs();
+        mark::reach_if(hangs, CodePath::HungReadAlarm);
+        hangs.then(|| "a read of a value file does not return: look at the disk".to_owned())
     }
 }

@@ -16,6 +16,7 @@ use crate::{
     contract::{Entry, LogBytes, LogPosition, Output, StopReason},
     level::VALUE_FILES_LEVEL,
     limits::{COLD_ANSWERS, COLLECT_PAUSE_MS, HELD_STATE_PARTS, UNSTORED_BYTES},
+    mark::{self, CodePath},
     query::Response,
     state::{Reach, StoredValues, ValueError, missing_value},
     types::{ClusterTime, Now, Time},
@@ -203,6 +204,7 @@ impl Node {
         if cold.is_empty() {
             return self.change_for(requester, change.caller, change.request, change.command);
         }
+        mark::reach(CodePath::ValuesProbed);
         self.defer(requester, Task::Probe(cold, Box::new(change))).then_some(()).ok_or_else(disk_is_busy)
     }
 
@@ -244,7 +246,10 @@ impl Node {
         match outcome {
             Outcome::Reply(response) => {
                 self.values.answers -= 1;
-                let Some(requester) = self.waiting.take(WaitsFor::Cold(token)) else { return };
+                let Some(requester) = self.waiting.take(WaitsFor::Cold(token)) else {
+                    mark::reach(CodePath::ColdReadAbandoned);
+                    return;
+                };
 
                 // While the disk was read, the node may have learned that its state is not to be trusted.
                 if self.is_serving() {

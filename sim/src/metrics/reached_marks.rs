@@ -130,6 +130,8 @@ mod tests {
             "settle",
             "recovery",
             "point",
+            "channel",
+            "replica",
         ];
         let mut texts = BTreeSet::new();
         for text in all() {

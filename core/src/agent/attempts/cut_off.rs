@@ -4,6 +4,7 @@ use super::{Attempt, AttemptState, Attempts, Launch, Outputs};
 use crate::{
     agent::health::Health,
     backoff,
+    mark::{self, CodePath},
     types::{AttemptId, Time},
 };
 use core::time::Duration;
@@ -70,6 +71,7 @@ impl Attempts {
         let unproven =
             self.all.iter().filter(|(_, attempt)| attempt.restarts.failures > 0 && !attempt.is_healthy());
         for id in Vec::from_iter(unproven.map(|(id, _)| id.clone())) {
+            mark::reach(CodePath::LocalRestartStopped);
             self.stop(&id, now, outputs);
         }
     }

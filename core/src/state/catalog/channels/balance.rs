@@ -3,6 +3,7 @@
 use super::{super::Txn, ChannelKey, NOBODY, Table};
 use crate::{
     limits::{CHANNELS_OF_WRITER, MOVED_CHANNELS, piece},
+    mark::{self, CodePath},
     types::{CollectionId, ParticipantId},
 };
 use quorate_proto::v2;
@@ -70,6 +71,11 @@ fn give(txn: &mut Txn<'_>, key: ChannelKey, to: ParticipantId) {
     let entry = txn.index.0;
     let mut channel = txn.tables().channels.record(key);
     debug_assert_ne!(channel.writer, to.0, "channel {key:?} gets another owner");
+
+    let former_is_gone = || txn.tables().channels.writer(ParticipantId(channel.writer)).map(|it| it.gone);
+    mark::reach_when(|| to != NOBODY && former_is_gone() == Some(true), CodePath::ChannelFailsOver);
+    mark::reach_when(|| former_is_gone() == Some(false), CodePath::ChannelRebalanced);
+    mark::reach_if(to == NOBODY, CodePath::ChannelOrphaned);
 
     txn.edit(&ParticipantId(channel.writer), |writer: &mut v2::Writer| writer.channels -= 1);
     txn.edit(&to, |writer: &mut v2::Writer| {

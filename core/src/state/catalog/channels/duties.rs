@@ -6,6 +6,7 @@ use super::{
 };
 use crate::{
     limits::{MOVED_CHANNELS, PAGE_ITEMS, REPORTED_SEGMENTS, piece},
+    mark::{self, CodePath},
     types::{CollectionId, ParticipantId},
 };
 use bytes::Bytes;
@@ -27,6 +28,7 @@ impl Tables {
         for progress in named {
             let ownership = progress.ownership.unwrap_or_default();
             if !self.is_owned_by(writer, ownership) {
+                mark::reach(CodePath::ChannelRevoked);
                 answer.give_up.push(ownership);
                 continue;
             }
@@ -47,6 +49,7 @@ impl Tables {
             ticks.insert(key, (ownership.epoch, 0));
             if answer.take.len() < piece(MOVED_CHANNELS) {
                 let checkpoint = self.checkpoint(key);
+                mark::reach_if(!checkpoint.is_empty(), CodePath::ChannelResumed);
                 answer.take.push(message!(v2::ChannelAssignment {
                     ownership: Some(ownership),
                     checkpoint: checkpoint

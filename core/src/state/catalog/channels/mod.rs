@@ -14,6 +14,7 @@ pub(crate) use report::report;
 use super::{Tables, Txn};
 use crate::{
     level::V2_LEVEL,
+    mark::{self, CodePath},
     state::{
         boxed::{BoxedMap, BoxedSet},
         records::{Delta, Record, index, replacement, require_own_id, set},
@@ -242,6 +243,7 @@ impl Tables {
         let mut next = reserving.get_min();
         while let Some(&(collection, channel, _)) = next {
             if self.channels.is_in_doubt((collection, channel)) {
+                mark::reach(CodePath::ChannelAbandoned);
                 return Some((collection, channel));
             }
             next = reserving.get_next(&(collection, channel, SegmentId(u64::MAX)));

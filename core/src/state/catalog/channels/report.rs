@@ -7,6 +7,7 @@ use super::super::{
 };
 use crate::{
     limits::REPORTED_SEGMENTS,
+    mark::{self, CodePath},
     refuse::{invalid, precondition, stale},
     state::feature::Outcome,
     types::{CollectionId, ParticipantId, SegmentId, Timestamp},
@@ -24,6 +25,7 @@ pub(crate) fn report(txn: &mut Txn<'_>, request: &v2::ReportChannelRequest, at: 
 
     tables.participants.heard(request.participant)?;
     if !tables.is_owned_by(ParticipantId(request.participant), ownership) {
+        mark::reach(CodePath::ChannelReportFenced);
         return Err(stale(format!(
             "epoch is {}: writer {} does not own channel {} of collection {} in it; forget the channel's rows",
             ownership.epoch, request.participant, key.1, key.0
@@ -65,7 +67,10 @@ pub(crate) fn report(txn: &mut Txn<'_>, request: &v2::ReportChannelRequest, at: 
     // A segment without rows needs no file.
     for id in core::mem::take(&mut reply.flush) {
         match open(&txn.tables().catalog, key, id) {
-            Some(segment) if segment.rows == 0 => txn.delete::<Segment>(&SegmentId(id)),
+            Some(segment) if segment.rows == 0 => {
+                mark::reach(CodePath::EmptySegmentDeleted);
+                txn.delete::<Segment>(&SegmentId(id));
+            }
             Some(_) | None => reply.flush.push(id),
         }
     }

@@ -11,6 +11,7 @@ use super::{
 use crate::{
     command::row_bytes,
     limits::HANDED_OVER_SEGMENTS,
+    mark::{self, CodePath},
     types::{CollectionId, ParticipantId, SegmentId},
 };
 use quorate_proto::{
@@ -86,6 +87,11 @@ pub(super) fn add_copy(txn: &Txn<'_>, place: &mut v2::Place, node: ParticipantId
 
 /// Passes an event to the state machine of the replica at this position, and carries out the effect.
 pub(super) fn handle(place: &mut v2::Place, at: usize, event: Event) {
+    let is_loading = || place.copies[at].state() == CopyState::Loading;
+    mark::reach_when(|| matches!(event, Event::Evicted) && is_loading(), CodePath::ReplicaEvictedLoading);
+    mark::reach_when(|| matches!(event, Event::Surplus) && is_loading(), CodePath::ReplicaSurplusLoading);
+    mark::reach_when(|| matches!(event, Event::NodeGone) && serves(&place.copies[at]), CodePath::ReplicaLost);
+
     match replica::apply(&mut place.copies[at], event) {
         Effect::Ignore | Effect::Update => {}
         Effect::Delete => _ = place.copies.remove(at),
@@ -115,10 +121,12 @@ pub(super) fn fill_up(txn: &Txn<'_>, place: &mut v2::Place) -> bool {
         };
 
         if let Some(at) = place.copies.iter().position(may_stay) {
+            mark::reach(CodePath::ReplicaReinstated);
             handle(place, at, Event::Reinstated);
         } else if let Some((_, node)) = choose_node(tables, place) {
             add_copy(txn, place, node);
         } else {
+            mark::reach(CodePath::ReplicaUnplaced);
             break;
         }
     }

@@ -8,6 +8,7 @@ use super::{
     copies::{fill_up, new_place, retire, save, take_over},
 };
 use crate::{
+    mark::{self, CodePath},
     refuse::{invalid, precondition},
     state::page::Page,
     types::{CollectionId, SegmentId},
@@ -65,6 +66,7 @@ pub(crate) fn delete(txn: &mut Txn<'_>, request: &v2::DeleteSegmentRequest) -> R
     let segment = flushed(txn.tables(), request.id)?.clone();
     // Whoever deletes it may mean to undo the compaction.
     if is_unproven(txn.tables(), request.id) {
+        mark::reach(CodePath::CompactionDeleteRejected);
         return Err(precondition(format!(
             "segment {} is not loaded yet, and the segments that it replaces would end with it: if its file is faulty, replace it alone",
             request.id
@@ -103,6 +105,7 @@ pub(crate) fn replace(
         let mut place = unlist(txn, segment);
         // It has never served, so those that serve in its stead go on doing so.
         if !place.replaces.is_empty() {
+            mark::reach(CodePath::CompactionCorrected);
             serving.append(&mut place.replaces);
             retire(txn, place);
             continue;
@@ -119,6 +122,7 @@ pub(crate) fn replace(
     place.replaces = serving;
     // A collection that is not loaded may never be.
     if request.verified && replicas == 0 {
+        mark::reach(CodePath::CompactionVerified);
         take_over(txn, &mut place);
     }
 
@@ -137,6 +141,7 @@ fn replaced(tables: &Tables, request: &v2::ReplaceSegmentsRequest) -> Result<Vec
             tables.places.place(SegmentId(id)).is_some_and(|place| place.stage() == PlaceStage::Standby);
         let is_correction = request.segments.len() == 1 && is_unproven(tables, id);
         if stands_by && !is_correction {
+            mark::reach(CodePath::CompactionTooEarly);
             return Err(precondition(format!(
                 "segment {id} is not loaded yet: try again when its collection is loaded and a query node serves it"
             )));
@@ -199,6 +204,7 @@ impl Tables {
 
         for located in [&self.catalog.located, &self.places.located] {
             if let Some((_, id)) = located.get_next(&first).filter(|(used, _)| used == location) {
+                mark::reach(CodePath::LocationTaken);
                 return Err(invalid(format!(
                     "location is {location:?}, which is that of segment {id}: it must be a new one"
                 )));

@@ -8,6 +8,7 @@ use super::{
     copies::{handle, save, wake},
 };
 use crate::{
+    mark::{self, CodePath},
     refuse::{invalid, not_found, precondition},
     types::{CollectionId, ParticipantId, SegmentId},
 };
@@ -50,6 +51,7 @@ pub(crate) fn load(txn: &mut Txn<'_>, request: &v2::LoadRequest) -> Result<(), p
         return Ok(());
     }
 
+    mark::reach_when(|| old.is_some_and(|old| old.replicas == 0), CodePath::LoadedWhileReleasing);
     let mut load = old
         .cloned()
         .unwrap_or_else(|| message!(v2::CollectionLoad { collection: id.0, tenant: tenant.clone() }));
@@ -73,6 +75,7 @@ fn renew_tenant(txn: &mut Txn<'_>, name: &String) {
     let nodes: Vec<u64> = kept.chain(others).take(tenant.query_nodes as usize).collect();
 
     if record.is_none() || nodes != before {
+        mark::reach_if(!before.is_empty(), CodePath::TenantNodesChanged);
         txn.put(name, message!(v2::TenantNodes { nodes: nodes }));
     }
 }
@@ -148,6 +151,7 @@ pub(crate) fn drain(txn: &mut Txn<'_>, request: &v2::DrainQueryNodeRequest) -> R
     nodes_changed(txn);
 
     if request.undo && was_draining {
+        mark::reach(CodePath::QueryNodeUndrained);
         rescan_other_tenants(txn, id);
     }
     Ok(())
@@ -194,7 +198,9 @@ fn after_report(txn: &Txn<'_>, node: ParticipantId, key: v2::CopyKey, event: Eve
     let place = txn.tables().places.place(SegmentId(key.segment))?;
     let at = place.copies.iter().position(|copy| copy.node == node.0 && copy.epoch == key.epoch)?;
 
-    replica::accepts(&place.copies[at], event).then(|| {
+    let is_accepted = replica::accepts(&place.copies[at], event);
+    mark::reach_if(!is_accepted, CodePath::ReplicaReportIgnored);
+    is_accepted.then(|| {
         let mut place = place.clone();
         handle(&mut place, at, event);
         place

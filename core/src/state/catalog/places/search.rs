@@ -12,6 +12,7 @@ use super::{
 };
 use crate::{
     limits::{BALANCING_LOADS, IMBALANCE_PERCENT, PLACED_SEGMENTS, piece},
+    mark::{self, CodePath},
     types::{CollectionId, ParticipantId, SegmentId},
 };
 use pb::SegmentState;
@@ -226,6 +227,7 @@ fn next_move(tables: &Tables) -> Option<(SegmentId, ParticipantId, ParticipantId
 fn move_copy(txn: &mut Txn<'_>, id: SegmentId, from: ParticipantId, to: ParticipantId) {
     let Some(mut place) = txn.tables().places.place(id).cloned() else { return };
 
+    mark::reach(CodePath::ReplicaRebalanced);
     vacate(&mut place, from);
     add_copy(txn, &mut place, to);
     save(txn, place);

@@ -2,6 +2,7 @@
 //! the numbers behind its own, so no task runs twice.
 
 use crate::{
+    mark::{self, CodePath},
     state::{
         RecordId,
         jobs::{
@@ -33,10 +34,12 @@ pub(crate) fn size(txn: &Txn<'_>, id: &JobId) -> u32 {
     let mut is_whole = true;
     for (_, task) in tables.jobs.tasks(id, 0).take(tasks as usize) {
         if task.executor != 0 && (task.version != job.progress().version || task.epoch < restarted_at) {
+            mark::reach(CodePath::StandInForUpdate);
             return tasks + most;
         }
 
         if tables.fleet.get(ExecutorId(task.executor)).is_some_and(is_emptied) {
+            mark::reach(CodePath::StandInForDrain);
             wanted = 1;
         }
         is_whole &=
@@ -48,7 +51,9 @@ pub(crate) fn size(txn: &Txn<'_>, id: &JobId) -> u32 {
         .jobs
         .tasks(id, tasks)
         .filter(|(key, task)| !is_whole && key.number < tasks + most && tables.is_up(task));
-    serving.map(|(key, _)| key.number + 1).fold(tasks + wanted, u32::max)
+    let size = serving.map(|(key, _)| key.number + 1).fold(tasks + wanted, u32::max);
+    mark::reach_if(size > tasks + wanted, CodePath::StandInKept);
+    size
 }
 
 /// Creates the stand-ins that a service lacks.
@@ -68,6 +73,7 @@ pub(super) fn remember_if_failed(txn: &mut Txn<'_>, key: &TaskKey) {
     let Some(task) = tables.jobs.task(key).filter(|task| task.failures_total > 0) else { return };
 
     if tables.version_tail(&key.job, task.version).is_some_and(v2::JobDefinition::starts_first) {
+        mark::reach(CodePath::StandInFailed);
         let task = Arc::new(task.released.clone());
         txn.edit(&key.job, |job: &mut Job| job.facts.failed_stand_in = Some(task));
     }

@@ -5,6 +5,7 @@
 
 use super::{attempts, carry_out, liveness};
 use crate::{
+    mark::{self, CodePath},
     state::jobs::{
         states::{
             executor::{Event, Expiry, Liveness, transition},
@@ -46,6 +47,8 @@ pub(crate) fn outlives_lease(txn: &mut Txn<'_>, id: ExecutorId) -> bool {
         tables.jobs.slots.held(id).cloned().partition(|key| replaced_at(tables, key, since) > Some(txn.time));
     let has_restarted = tables.fleet.successor(id).is_some();
     let is_drained = tables.fleet.get(id).is_some_and(is_emptied);
+    mark::reach_if(!surviving.is_empty() && has_restarted, CodePath::AbsenceEndedByRestart);
+    mark::reach_if(!surviving.is_empty() && is_drained, CodePath::AbsenceEndedByDrain);
     let expiry = Expiry { surviving, lost, since, has_restarted, is_drained };
 
     match transition(liveness(tables, id), Event::LeaseExpired(expiry)) {
@@ -71,6 +74,7 @@ pub(crate) fn replace_overdue(txn: &mut Txn<'_>, id: &JobId) -> Option<u64> {
     });
     let (due, later): (Vec<_>, Vec<_>) = absent.partition(|(_, at)| *at <= txn.time);
 
+    mark::reach_if(!due.is_empty(), CodePath::AbsentTaskReplaced);
     due.iter().for_each(|(key, _)| attempts::executor_gone(txn, key, Ending::ExecutorLost));
     later.into_iter().map(|(_, at)| at.0).min()
 }

@@ -3,6 +3,7 @@
 
 use super::handle;
 use crate::{
+    mark::{self, CodePath},
     state::jobs::{
         states::executor::Event,
         tables::{Tables, Txn},
@@ -24,6 +25,7 @@ pub(crate) fn record(txn: &mut Txn<'_>, id: ExecutorId, incarnation: Incarnation
 
     // Placement and system jobs look at the executors whose own records an entry has written.
     txn.put(&id, executor);
+    mark::reach_when(|| txn.tables().fleet.absences.contains_key(&id), CodePath::AbsentReturns);
     handle(txn, id, Event::Heartbeat);
     true
 }

@@ -145,6 +145,8 @@ fn carry_out(txn: &mut Txn<'_>, id: ExecutorId, next: Liveness, effect: Effect) 
         Effect::Ignore => {}
         Effect::FailOver(ending) => fail_over(txn, id, ending),
         Effect::RecordAbsence(Expiry { surviving, lost, since, .. }) => {
+            mark::reach_when(|| txn.tables().fleet.absences.contains_key(&id), CodePath::AbsenceExtended);
+            mark::reach_if(!lost.is_empty(), CodePath::AbsenceLosesTasks);
             lost.iter().for_each(|key| attempts::executor_gone(txn, key, Ending::ExecutorLost));
             reservations::release_on(txn, id);
             aside::close(txn, id, "it is cut off");

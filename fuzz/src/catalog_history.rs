@@ -1,7 +1,7 @@
 //! A history with every kind of record of a vector database, for the seeds of commands and snapshots.
 
 use quorate_core::{
-    command::Command,
+    command::LogCommand,
     level::TICKS_LEVEL,
     types::{LeaseId, Timestamp},
 };
@@ -13,7 +13,7 @@ use quorate_proto::v1::{
 pub(crate) const BUILT: usize = 12;
 
 /// Ids follow from the numbers of the entries, which begin with 1.
-pub(crate) fn commands() -> Vec<Command> {
+pub(crate) fn commands() -> Vec<LogCommand> {
     let (proxy, writer, participant, collection, segment) = (3, 4, 5, 6_000, 7_001);
     let at = |entry: u64| Timestamp::at_ms(entry * 1_000);
     let register =
@@ -45,12 +45,13 @@ pub(crate) fn commands() -> Vec<Command> {
         pb::RemoveParticipantRequest { request_id: None, id: proxy, stopped: true }.into(),
         pb::DropCollectionRequest::default().into(),
     ];
-    let command = |(entry, ask)| Command::Catalog {
+    let command = |(entry, ask)| LogCommand::Catalog {
         request: Box::new(pb::ClientRequest { body: Some(ask) }),
         at: at(entry),
     };
-    let mut all = vec![Command::OpenSession { ttl_ms: 60_000 }, Command::SetLevel { level: TICKS_LEVEL }];
+    let mut all =
+        vec![LogCommand::OpenSession { ttl_ms: 60_000 }, LogCommand::SetLevel { level: TICKS_LEVEL }];
     all.extend((3..).zip(asks).map(command));
-    all.extend([Command::CleanCatalog, Command::ExpireLeases { leases: vec![LeaseId(3), LeaseId(4)] }]);
+    all.extend([LogCommand::CleanCatalog, LogCommand::ExpireLeases { leases: vec![LeaseId(3), LeaseId(4)] }]);
     all
 }

@@ -37,7 +37,7 @@ fn repeat(choices: &mut Choices<'_>, mut step: impl FnMut(&mut Choices<'_>)) {
 }
 
 fn entry(machine: &mut Machine, bytes: &[u8]) {
-    if let Ok(proposal) = codec::decode_full(&Bytes::copy_from_slice(bytes), SHIPPED_LEVEL) {
+    if let Ok(proposal) = codec::decode_proposal(&Bytes::copy_from_slice(bytes), SHIPPED_LEVEL) {
         machine.apply(proposal);
     }
 }

@@ -7,9 +7,9 @@ use bytes::Bytes;
 use prost::Message as _;
 use quorate_core::{
     codec,
-    command::{Command, Expected, Proposal, RequestId},
+    command::{Expected, LogCommand, LogProposal, RequestId},
     contract::{Entry, HardState, Snapshot, Write},
-    level::V2_LEVEL,
+    level::{FEATURE_LEVEL, FIRST_LEVEL, V2_LEVEL},
     state::{ApplyContext, State},
     types::{
         AttemptId, ClusterTime, Epoch, ExecutorId, Incarnation, Index, JobId, LeaseId, NodeId, SessionId,
@@ -91,7 +91,7 @@ fn report(number: u32, phase: pb::AttemptPhase, code: i32) -> pb::AttemptReport 
 }
 
 /// A short history with the commands of the first feature level about keys, executors and jobs.
-fn history() -> Vec<(&'static str, Command)> {
+fn history() -> Vec<(&'static str, LogCommand)> {
     let key = || Bytes::from_static(b"key");
     let value = || Bytes::from_static(b"value");
     let register = pb::RegisterExecutorRequest {
@@ -101,72 +101,91 @@ fn history() -> Vec<(&'static str, Command)> {
         incarnation: 5,
         ..Default::default()
     };
-    let reports = |phase, codes: [i32; 2]| Command::ReportAttempts {
+    let reports = |phase, codes: [i32; 2]| LogCommand::ReportAttempts {
         executor: ExecutorId(1),
         incarnation: Incarnation(5),
         reports: (0..).zip(codes).map(|(number, code)| report(number, phase, code)).collect(),
     };
     vec![
-        ("open-session", Command::OpenSession { ttl_ms: 60_000 }),
-        ("put", Command::Put { key: key(), value: value() }),
-        ("cas-absent", Command::CompareAndSet { key: key(), expected: Expected::Absent, value: value() }),
+        ("open-session", LogCommand::OpenSession { ttl_ms: 60_000 }),
+        ("put", LogCommand::Put { key: key(), value: value() }),
+        ("cas-absent", LogCommand::CompareAndSet { key: key(), expected: Expected::Absent, value: value() }),
         (
             "cas-value",
-            Command::CompareAndSet { key: key(), expected: Expected::Value(value()), value: key() },
+            LogCommand::CompareAndSet { key: key(), expected: Expected::Value(value()), value: key() },
         ),
         (
             "cas-revision",
-            Command::CompareAndSet { key: key(), expected: Expected::ModRevision(2), value: key() },
+            LogCommand::CompareAndSet { key: key(), expected: Expected::ModRevision(2), value: key() },
         ),
-        ("register", Command::RegisterExecutor { request: register, ttl_ms: 5_000, grace_ms: 2_000 }),
-        ("submit", Command::SubmitJob { id: Some(job()), specification: specification(3) }),
-        ("submit-unnamed", Command::SubmitJob { id: None, specification: specification(1) }),
+        ("register", LogCommand::RegisterExecutor { request: register, ttl_ms: 5_000, grace_ms: 2_000 }),
+        ("submit", LogCommand::SubmitJob { id: Some(job()), specification: specification(3) }),
+        ("submit-unnamed", LogCommand::SubmitJob { id: None, specification: specification(1) }),
         ("running", reports(pb::AttemptPhase::Running, [0, 0])),
-        ("refused", Command::AttemptRefused { executor: ExecutorId(1), attempt: attempt(2) }),
+        ("refused", LogCommand::AttemptRefused { executor: ExecutorId(1), attempt: attempt(2) }),
         ("ended", reports(pb::AttemptPhase::Ended, [0, 1])),
-        ("place", Command::Place),
-        ("cancel", Command::CancelJob { id: job(), timeout_ms: 10 }),
-        ("force", Command::ForceCancel { jobs: vec![job()] }),
-        ("expire", Command::ExpireLeases { leases: vec![LeaseId(1), LeaseId(2)] }),
-        ("remove", Command::RemoveExecutor { executor: ExecutorId(1) }),
-        ("deregister", Command::DeregisterExecutor { executor: ExecutorId(1), incarnation: Incarnation(5) }),
-        ("delete-job", Command::DeleteJob { id: job() }),
-        ("delete", Command::Delete { key: key() }),
-        ("close-session", Command::CloseSession { session: session() }),
+        ("place", LogCommand::Place),
+        ("cancel", LogCommand::CancelJob { id: job(), timeout_ms: 10 }),
+        ("force", LogCommand::ForceCancel { jobs: vec![job()] }),
+        ("expire", LogCommand::ExpireLeases { leases: vec![LeaseId(1), LeaseId(2)] }),
+        ("remove", LogCommand::RemoveExecutor { executor: ExecutorId(1) }),
+        (
+            "deregister",
+            LogCommand::DeregisterExecutor { executor: ExecutorId(1), incarnation: Incarnation(5) },
+        ),
+        ("delete-job", LogCommand::DeleteJob { id: job() }),
+        ("delete", LogCommand::Delete { key: key() }),
+        ("close-session", LogCommand::CloseSession { session: session() }),
     ]
 }
 
 /// The history's command, as proposal `number`.
-fn proposal(number: u64, command: Command) -> Proposal {
+fn proposal(number: u64, command: LogCommand) -> LogProposal {
     let id = || RequestId { session: session(), sequence: number, lowest_open: number };
-    let request = command.needs_request().then(id);
-    Proposal { time: ClusterTime(number * 100), wall_ms: number, request, command }
+    let mut proposal = LogProposal::new(ClusterTime(number * 100), number, command);
+    proposal.request = proposal.command.needs_request().then(id);
+    proposal
+}
+
+/// The seeds keep the oldest format, so that a new feature level does not change their bytes.
+fn encode(proposal: &LogProposal) -> Bytes {
+    codec::encode_proposal(proposal, FIRST_LEVEL)
 }
 
 /// The session that the history opens first.
 fn session() -> SessionId {
-    let open = proposal(1, Command::OpenSession { ttl_ms: 60_000 });
-    match State::default().apply(&ApplyContext { index: Index(1) }, open).reply.body {
+    let open = proposal(1, LogCommand::OpenSession { ttl_ms: 60_000 });
+    match State::default().apply_proposal(&ApplyContext { index: Index(1) }, open).reply.body {
         Some(pb::client_reply::Body::OpenSession(reply)) => SessionId(reply.session),
         other => unreachable!("a session is opened: {other:?}"),
     }
 }
 
 fn entries() -> Vec<(&'static str, Bytes)> {
-    let with_facts = |(number, (name, command)): (u64, (&'static str, Command))| {
-        (name, codec::encode(&proposal(number, command)))
+    let with_facts = |(number, (name, command)): (u64, (&'static str, LogCommand))| {
+        (name, encode(&proposal(number, command)))
     };
     (1..).zip(history()).map(with_facts).collect()
 }
 
+fn users_history() -> Vec<LogProposal> {
+    let mut proposals = Vec::new();
+    for (number, (caller, command)) in (1..).zip(crate::users_history::commands()) {
+        let mut proposal = proposal(number, command);
+        proposal.caller = caller;
+        proposals.push(proposal);
+    }
+    proposals
+}
+
 /// The histories of later feature levels: a name, the proposals, and how many of them make the richest state.
-fn later_histories() -> [(&'static str, Vec<Proposal>, usize); 5] {
+fn later_histories() -> [(&'static str, Vec<LogProposal>, usize); 5] {
     let numbered =
         |commands| (1..).zip(commands).map(|(number, command)| proposal(number, command)).collect();
     [
         ("catalog", numbered(catalog_history::commands()), catalog_history::BUILT),
         ("keys", numbered(keys_history::commands()), usize::MAX),
-        ("users", numbered(crate::users_history::commands()), usize::MAX),
+        ("users", users_history(), usize::MAX),
         ("declared", numbered(crate::declared_history::commands()), usize::MAX),
         ("sources", numbered(crate::sources_history::commands()), usize::MAX),
     ]
@@ -183,7 +202,7 @@ fn commands() -> Vec<Seed> {
     let named = |name: &&str| entries.iter().find(|(known, _)| known == name).map(|(_, bytes)| &bytes[..]);
     seeds.push(seed("forced", command::MANY, &blocks(lives.iter().filter_map(named))));
     for (name, proposals, _) in later_histories() {
-        let entries: Vec<Bytes> = proposals.iter().map(codec::encode).collect();
+        let entries: Vec<Bytes> = proposals.iter().map(encode).collect();
         seeds.push(seed(name, command::MANY, &blocks(entries.iter().map(|bytes| &bytes[..]))));
     }
     seeds
@@ -203,7 +222,10 @@ fn state(count: usize) -> State {
     let mut state = State::default();
     for (_, bytes) in entries().into_iter().take(count) {
         let index = state.index().next();
-        state.apply(&ApplyContext { index }, codec::decode(&bytes).expect("it was just encoded"));
+        state.apply_proposal(
+            &ApplyContext { index },
+            codec::decode_proposal(&bytes, FEATURE_LEVEL).expect("it was just encoded"),
+        );
     }
     state
 }
@@ -213,7 +235,8 @@ fn snapshots() -> Vec<Seed> {
     for (name, proposals, count) in later_histories() {
         let mut built = State::default();
         for proposal in proposals.into_iter().take(count) {
-            let reply = built.apply(&ApplyContext { index: built.index().next() }, proposal).reply.body;
+            let reply =
+                built.apply_proposal(&ApplyContext { index: built.index().next() }, proposal).reply.body;
             assert!(!matches!(reply, Some(pb::client_reply::Body::Refusal(_))), "{reply:?}");
         }
         seeds.push(seed(name, snapshot::form::STATE, &built.encode().flatten().collect::<Vec<_>>()));

@@ -2,17 +2,17 @@
 
 use pb::{JobType, change_registry_request::Change, client_request::Body, engine_change::Change as Engine};
 use quorate_core::{
-    command::{Command, applied_specification},
+    command::{LogCommand, applied_specification},
     level::JOBS_LEVEL,
     offer,
 };
 use quorate_proto::v1 as pb;
 
-fn asked(request: impl Into<Body>) -> Command {
-    Command::Jobs { request: Box::new(pb::ClientRequest { body: Some(request.into()) }) }
+fn asked(request: impl Into<Body>) -> LogCommand {
+    LogCommand::Jobs { request: Box::new(pb::ClientRequest { body: Some(request.into()) }) }
 }
 
-fn apply(id: &str, kind: JobType, command: Option<&str>, options: pb::JobOptions) -> Command {
+fn apply(id: &str, kind: JobType, command: Option<&str>, options: pb::JobOptions) -> LogCommand {
     let argv = command.into_iter().map(str::to_owned).collect();
     let given = pb::JobSpecification {
         r#type: kind.into(),
@@ -24,7 +24,7 @@ fn apply(id: &str, kind: JobType, command: Option<&str>, options: pb::JobOptions
     asked(pb::ApplyJobRequest { id: id.into(), specification, ..Default::default() })
 }
 
-pub(crate) fn commands() -> Vec<Command> {
+pub(crate) fn commands() -> Vec<LogCommand> {
     let cpu = |amount| vec![pb::Amount { name: offer::CPU.into(), amount }];
     let register = |change| asked(pb::ChangeRegistryRequest { request_id: None, change: Some(change) });
     let request = pb::RegisterExecutorRequest {
@@ -41,9 +41,9 @@ pub(crate) fn commands() -> Vec<Command> {
     let steps = vec![pb::Step { name: "load".into(), argv: vec!["true".into()], ..Default::default() }];
     let engine = Some(pb::EngineJob { r#type: "own".into(), ..Default::default() });
     let mut all = vec![
-        Command::OpenSession { ttl_ms: 10_000 },
-        Command::SetLevel { level: JOBS_LEVEL },
-        Command::RegisterExecutor { request, ttl_ms: 5_000, grace_ms: 2_000 },
+        LogCommand::OpenSession { ttl_ms: 10_000 },
+        LogCommand::SetLevel { level: JOBS_LEVEL },
+        LogCommand::RegisterExecutor { request, ttl_ms: 5_000, grace_ms: 2_000 },
         register(Change::SetProject(pb::Project { name: "shop".into(), priority: 1, quota: cpu(1_000) })),
         register(Change::SetType(pb::RegisteredType { name: "own".into(), argv: vec!["own".into()] })),
         apply("web", JobType::Service, Some("one"), web.clone()),

@@ -1,6 +1,6 @@
 //! A history with every call of etcd's API, for the seeds of commands and snapshots.
 
-use quorate_core::{command::Command, level::KEYS_LEVEL, types::Revision};
+use quorate_core::{command::LogCommand, level::KEYS_LEVEL, types::Revision};
 use quorate_proto::{
     etcd::{
         CompactionRequest, DeleteRangeRequest, KeyValue, LeaseGrantRequest, LeaseKeepAliveRequest,
@@ -9,7 +9,7 @@ use quorate_proto::{
     v1 as pb,
 };
 
-pub(crate) fn commands() -> Vec<Command> {
+pub(crate) fn commands() -> Vec<LogCommand> {
     let old =
         KeyValue { key: "a".into(), create_revision: 2, mod_revision: 3, version: 2, ..Default::default() };
     let leased = |key, lease| PutRequest { lease, prev_kv: true, ..PutRequest::of(key, "v") };
@@ -27,8 +27,8 @@ pub(crate) fn commands() -> Vec<Command> {
         LeaseRevokeRequest { id: 2 }.into(),
         CompactionRequest { revision: 5, physical: false }.into(),
     ];
-    let mut all = vec![Command::SetLevel { level: KEYS_LEVEL }];
-    all.extend(calls.map(|call| Command::Keys { request: Box::new(call), once: false }));
-    all.extend([Command::CompactKeys { revision: Revision(6) }, Command::ExpireKeyLeases]);
+    let mut all = vec![LogCommand::SetLevel { level: KEYS_LEVEL }];
+    all.extend(calls.map(|call| LogCommand::Keys { request: Box::new(call), once: false }));
+    all.extend([LogCommand::CompactKeys { revision: Revision(6) }, LogCommand::ExpireKeyLeases]);
     all
 }

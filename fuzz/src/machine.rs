@@ -7,7 +7,7 @@ use crate::{
 use pb::{client_reply::Body as Reply, client_request::Body as Request};
 use quorate_core::{
     codec,
-    command::{AddedCommand, Command, FullCommand, FullProposal, RequestId},
+    command::{LogCommand, LogProposal, RequestId},
     contract::LeaseTimes,
     level::{SHIPPED_LEVEL, USERS_LEVEL},
     state::{ApplyContext, State},
@@ -26,33 +26,33 @@ use std::sync::{Arc, LazyLock};
 const WAITS: [u64; 6] = [100_000, 10, 1_000, 11_000, 3_600_000, 700_000_000];
 
 /// Makes a command that masters propose by themselves. `None`: the state gives no reason for it.
-type Propose = fn(&State, ClusterTime, &mut Variant) -> Option<FullCommand>;
+type Propose = fn(&State, ClusterTime, &mut Variant) -> Option<LogCommand>;
 
 /// The commands of masters, by the names that seeds use.
 #[rustfmt::skip]
 pub(crate) const OF_MASTERS: [(&str, Propose); 18] = [
-    ("place", |_, _, _| Some(Command::Place.into())),
-    ("report", |state, _, it| report(state, it).map(Into::into)),
+    ("place", |_, _, _| Some(LogCommand::Place)),
+    ("report", |state, _, it| report(state, it)),
     ("refuse-attempt", |state, _, it| {
         let (key, task) = it.of(state.jobs().flat_map(|(id, _)| state.tasks(id)))?;
         let attempt = AttemptId { task: TaskKey::clone(key), epoch: Epoch(task.epoch) };
-        Some(Command::AttemptRefused { executor: ExecutorId(task.executor), attempt }.into())
+        Some(LogCommand::AttemptRefused { executor: ExecutorId(task.executor), attempt })
     }),
-    ("expire", |state, _, it| Some(Command::ExpireLeases { leases: vec![LeaseId(it.of(state.leases())?.id)] }.into())),
-    ("force-cancel", |state, time, _| Some(Command::ForceCancel { jobs: state.overdue_cancels(time) }.into())),
-    ("forget", |state, time, _| Some(Command::ForgetJobs { jobs: state.forgettable_jobs(time) }.into())),
-    ("start-runs", |state, time, _| Some(Command::StartRuns { runs: state.due_runs(time.0) }.into())),
-    ("know-member", |_, _, it| Some(Command::KnowMember { node: NodeId(it.node()), storage: StorageId(it.number(4) + 1) }.into())),
-    ("leave-joint", |_, _, _| Some(Command::LeaveJoint.into())),
-    ("refuse-change", |_, _, _| Some(Command::RefuseChange { reason: "not now".to_owned() }.into())),
-    ("set-level", |_, _, it| Some(Command::SetLevel { level: SHIPPED_LEVEL - it.number(SHIPPED_LEVEL.into()) as u32 }.into())),
-    ("raise-bound", |_, time, _| Some(Command::RaiseTimestampBound { until_ms: time.0 + 3_000 }.into())),
-    ("clean-catalog", |_, _, _| Some(Command::CleanCatalog.into())),
-    ("expire-keys", |_, _, _| Some(Command::ExpireKeyLeases.into())),
-    ("compact-keys", |_, _, it| Some(Command::CompactKeys { revision: Revision(it.number(16) + 1) }.into())),
-    ("tend-catalog", |_, _, _| Some(AddedCommand::TendCatalog.into())),
-    ("place-segments", |_, _, _| Some(AddedCommand::PlaceSegments.into())),
-    ("renew-early", |state, _, it| Some(AddedCommand::renew_key_leases(state.key_leases().map(|lease| lease.id).collect(), it.among([true, false])).into())),
+    ("expire", |state, _, it| Some(LogCommand::ExpireLeases { leases: vec![LeaseId(it.of(state.leases())?.id)] })),
+    ("force-cancel", |state, time, _| Some(LogCommand::ForceCancel { jobs: state.overdue_cancels(time) })),
+    ("forget", |state, time, _| Some(LogCommand::ForgetJobs { jobs: state.forgettable_jobs(time) })),
+    ("start-runs", |state, time, _| Some(LogCommand::StartRuns { runs: state.due_runs(time.0) })),
+    ("know-member", |_, _, it| Some(LogCommand::KnowMember { node: NodeId(it.node()), storage: StorageId(it.number(4) + 1) })),
+    ("leave-joint", |_, _, _| Some(LogCommand::LeaveJoint)),
+    ("refuse-change", |_, _, _| Some(LogCommand::RefuseChange { reason: "not now".to_owned() })),
+    ("set-level", |_, _, it| Some(LogCommand::SetLevel { level: SHIPPED_LEVEL - it.number(SHIPPED_LEVEL.into()) as u32 })),
+    ("raise-bound", |_, time, _| Some(LogCommand::RaiseTimestampBound { until_ms: time.0 + 3_000 })),
+    ("clean-catalog", |_, _, _| Some(LogCommand::CleanCatalog)),
+    ("expire-keys", |_, _, _| Some(LogCommand::ExpireKeyLeases)),
+    ("compact-keys", |_, _, it| Some(LogCommand::CompactKeys { revision: Revision(it.number(16) + 1) })),
+    ("tend-catalog", |_, _, _| Some(LogCommand::TendCatalog)),
+    ("place-segments", |_, _, _| Some(LogCommand::PlaceSegments)),
+    ("renew-early", |state, _, it| Some(LogCommand::RenewKeyLeases { ids: state.key_leases().map(|lease| lease.id).collect(), early: it.among([true, false]) })),
 ];
 
 /// What the first byte of a step chooses. All other values ask for a request.
@@ -65,7 +65,7 @@ pub(crate) mod step {
 }
 
 /// What an executor says of one of its attempts.
-fn report(state: &State, variant: &mut Variant) -> Option<Command> {
+fn report(state: &State, variant: &mut Variant) -> Option<LogCommand> {
     use pb::{AttemptEnd as End, AttemptPhase as Phase};
     let (phase, end, code) = variant.among([
         (Phase::Running, End::Unspecified, 0),
@@ -80,7 +80,7 @@ fn report(state: &State, variant: &mut Variant) -> Option<Command> {
     let executor = variant.of(state.executors())?;
     let attempt = variant.of(state.desired(ExecutorId(executor.id), &[]).into_iter())?.attempt;
 
-    Some(Command::ReportAttempts {
+    Some(LogCommand::ReportAttempts {
         executor: ExecutorId(executor.id),
         incarnation: Incarnation(executor.incarnation),
         reports: vec![pb::AttemptReport {
@@ -103,8 +103,8 @@ pub(crate) struct Machine {
     sequence: u64,
     /// The last heartbeat of a worker that takes orders.
     heard: v2::WorkerHeartbeatRequest,
-    /// The commands that were not refused.
-    pub(crate) applied: Vec<FullCommand>,
+    /// The proposals that were not refused.
+    pub(crate) applied: Vec<LogProposal>,
 }
 
 impl Machine {
@@ -121,8 +121,8 @@ impl Machine {
             };
 
             let mut machine = Machine { time: ClusterTime(1_000), ..Machine::default() };
-            machine.propose(Command::FoundMembers { members: (1..=3).map(member).collect() }, None);
-            machine.propose(Command::SetLevel { level: SHIPPED_LEVEL }, None);
+            machine.propose(LogCommand::FoundMembers { members: (1..=3).map(member).collect() }, None);
+            machine.propose(LogCommand::SetLevel { level: SHIPPED_LEVEL }, None);
             machine.ask(pb::OpenSessionRequest::default().into(), None);
             machine
         });
@@ -169,10 +169,10 @@ impl Machine {
         let is_heartbeat = matches!(body, Request::WorkerHeartbeat(_));
         let request = Box::new(pb::ClientRequest { body: Some(body) });
 
-        let reply = match Command::from_request(&request, &LeaseTimes::default()) {
+        let reply = match LogCommand::from_v1(&request, &LeaseTimes::default()) {
             Err(refusal) => Some(Reply::Refusal(refusal)),
             Ok(Some((_, command))) => self.propose(command, caller),
-            Ok(None) if is_heartbeat => self.propose(Command::Sources { request }, None),
+            Ok(None) if is_heartbeat => self.propose(LogCommand::Sources { request }, None),
             Ok(None) => self.state.query_at(&request, self.time).body,
         };
 
@@ -187,11 +187,10 @@ impl Machine {
         if let Some(id) = request.id_field_mut() {
             *id = Some(pb::RequestId { session: self.session.0, sequence: 1, lowest_open: 1 });
         }
-        let Ok(command) = AddedCommand::from_request(&request) else { return };
+        let Ok(command) = LogCommand::from_v2(&request) else { return };
 
         if let Some((_, mut command)) = command {
             self.add_report(&mut command);
-            command.stamp(|| Timestamp::at_ms(self.time.0));
             self.propose(command, caller);
             return;
         }
@@ -200,14 +199,12 @@ impl Machine {
             Some(Added::Heartbeat(beat)) => {
                 let pb::HeartbeatRequest { executor, incarnation, .. } =
                     beat.released.clone().unwrap_or_default();
-                let command =
-                    AddedCommand::know_executor(ExecutorId(executor), Incarnation(incarnation), beat.level);
-                self.propose(command, None);
+                let executor = ExecutorId(executor);
+                let incarnation = Incarnation(incarnation);
+
+                self.propose(LogCommand::KnowExecutor { executor, incarnation, level: beat.level }, None);
                 if !beat.images.is_empty() {
-                    self.propose(
-                        AddedCommand::report_images(ExecutorId(executor), beat.images.clone()),
-                        None,
-                    );
+                    self.propose(LogCommand::ReportImages { executor, reports: beat.images.clone() }, None);
                 }
             }
             Some(Added::WorkerHeartbeat(beat)) => {
@@ -215,64 +212,63 @@ impl Machine {
                 self.ask(beat.released.clone().unwrap_or_default().into(), None);
             }
             Some(Added::ParticipantHeartbeat(beat)) => {
-                self.propose(AddedCommand::publish_ticks(Timestamp::at_ms(self.time.0).0, beat.tick), None);
+                let proxies = Timestamp::at_ms(self.time.0).0;
+                self.propose(LogCommand::PublishTicks { proxies, writers: beat.tick }, None);
             }
-            _ => drop(self.state.query_added(&request)),
+            _ => drop(self.state.query_v2(&request)),
         }
     }
 
     /// Adds to a skip what the worker has last said of its subtask.
-    fn add_report(&self, command: &mut AddedCommand) {
-        let AddedCommand::Skip { request, .. } = &*command else { return };
+    fn add_report(&self, command: &mut LogCommand) {
+        let LogCommand::Skip { request, report, progress } = command else { return };
         let subtask = (&request.source, &request.task);
 
         let mut reports = self.heard.released.iter().flat_map(|beat| &beat.reports);
-        let report = reports.find(|it| (&it.source, &it.task) == subtask).cloned();
-        let progress = self.heard.progress.iter().find(|it| (&it.source, &it.task) == subtask).cloned();
-        command.set_report(report, progress);
+        *report = reports.find(|it| (&it.source, &it.task) == subtask).cloned().map(Box::new);
+        *progress =
+            self.heard.progress.iter().find(|it| (&it.source, &it.task) == subtask).cloned().map(Box::new);
     }
 
     /// Applies a command by way of its bytes, if the feature level allows it.
-    fn propose(&mut self, command: impl Into<FullCommand>, caller: Option<Arc<pb::Caller>>) -> Option<Reply> {
-        let mut command = command.into();
+    fn propose(&mut self, mut command: LogCommand, caller: Option<Arc<pb::Caller>>) -> Option<Reply> {
         let level = self.state.write_level();
         if command.level() > level {
             return None;
         }
 
-        if let FullCommand::Released(Command::Catalog { at, .. }) = &mut command {
+        if let LogCommand::Catalog { at, .. } | LogCommand::CatalogV2 { at, .. } = &mut command {
             *at = Timestamp::at_ms(self.time.0);
-        }
-        if let Some(caller) = caller.filter(|_| level >= USERS_LEVEL) {
-            command = command.asked_by(caller);
         }
 
         self.sequence += 1;
         self.time = self.time.plus_ms(1);
         let id = RequestId { session: self.session, sequence: self.sequence, lowest_open: self.sequence };
-        let request = command.needs_request().then_some(id);
 
-        self.apply(FullProposal::new(self.time, self.time.0, request, command))
+        let mut proposal = LogProposal::new(self.time, self.time.0, command);
+        proposal.request = proposal.command.needs_request().then_some(id);
+        proposal.caller = caller.filter(|_| level >= USERS_LEVEL);
+        self.apply(proposal)
     }
 
     /// Applies an entry, and checks the state after it.
-    pub(crate) fn apply(&mut self, proposal: FullProposal) -> Option<Reply> {
-        let again = codec::decode_full(&codec::encode_full(&proposal, SHIPPED_LEVEL), SHIPPED_LEVEL);
+    pub(crate) fn apply(&mut self, proposal: LogProposal) -> Option<Reply> {
+        let again = codec::decode_proposal(&codec::encode_proposal(&proposal, SHIPPED_LEVEL), SHIPPED_LEVEL);
         assert!(again.as_ref() == Ok(&proposal), "{proposal:?} is {again:?} when it is read again");
 
         let mut twin = self.state.clone();
         let context = ApplyContext { index: self.state.index().next() };
-        let applied = self.state.apply_full(&context, proposal.clone());
-        twin.apply_full(&context, proposal.clone());
+        let applied = self.state.apply_proposal(&context, proposal.clone());
+        twin.apply_proposal(&context, proposal.clone());
         assert!(self.state.hash() == twin.hash(), "{proposal:?} did two things to one state");
 
-        let checked = self.state.check_applied(&applied).and_then(|()| self.state.check());
+        let checked = self.state.check_records(&applied.touched).and_then(|()| self.state.check());
         assert!(checked.is_ok(), "after {proposal:?}: {checked:?}");
 
-        if is_applied(&proposal.command, &applied.released.reply) {
-            self.applied.push(proposal.command);
+        if is_applied(&proposal.command, &applied.reply) {
+            self.applied.push(proposal);
         }
-        applied.released.reply.body
+        applied.reply.body
     }
 
     /// Checks that a snapshot of the state is read as the same state.
@@ -283,7 +279,7 @@ impl Machine {
 }
 
 /// Whether a command has done what it is for. One of them is for refusing.
-pub(crate) fn is_applied(command: &FullCommand, reply: &pb::ClientReply) -> bool {
-    let is_for_refusing = matches!(command.released().map(Command::bare), Some(Command::RefuseChange { .. }));
+pub(crate) fn is_applied(command: &LogCommand, reply: &pb::ClientReply) -> bool {
+    let is_for_refusing = matches!(command, LogCommand::RefuseChange { .. });
     is_for_refusing || !matches!(reply.body, Some(Reply::Refusal(_)))
 }

@@ -3,7 +3,7 @@
 use crate::{choices::Choices, cluster, mutate};
 use prost::Message as _;
 use quorate_core::{
-    FullInput, FullOutput, Input, Node, Output,
+    Input, Node, NodeInput, NodeOutput, Output,
     types::{NodeId, Now, Time, WriteId},
 };
 use quorate_proto::{v1 as pb, v2};
@@ -19,22 +19,22 @@ struct Driver {
 }
 
 impl Driver {
-    fn step(&mut self, input: impl Into<FullInput>) {
-        self.node.step_full(self.now, input.into());
+    fn step(&mut self, input: impl Into<NodeInput>) {
+        self.node.process(self.now, input.into());
         // A node asks for a bounded number of writes in one step, so this ends.
         while let Some(io) = self.carry_out() {
-            self.node.step(self.now, Input::WriteDone { io });
+            self.node.process(self.now, Input::WriteDone { io }.into());
         }
     }
 
     fn carry_out(&mut self) -> Option<WriteId> {
         let mut written = None;
         let mut done = Vec::new();
-        while let Some(output) = self.node.poll_full() {
-            if let FullOutput::Send { to, envelope, .. } = &output {
+        while let Some(output) = self.node.next_output() {
+            if let NodeOutput::Send { to, envelope, .. } = &output {
                 assert!(*to != NodeId(0), "a message to node 0: {envelope:?}");
             }
-            let FullOutput::Released(output) = output else { continue };
+            let NodeOutput::Released(output) = output else { continue };
 
             match output {
                 Output::Send { to, envelope, .. } => {
@@ -53,7 +53,7 @@ impl Driver {
             }
         }
         for input in done {
-            self.node.step(self.now, input);
+            self.node.process(self.now, input.into());
         }
         written
     }
@@ -78,10 +78,10 @@ impl Message {
         }
     }
 
-    fn input(&self) -> FullInput {
+    fn input(&self) -> NodeInput {
         match self {
             Self::Released(envelope) => Input::Peer(envelope.clone()).into(),
-            Self::Added(envelope) => FullInput::Peer(envelope.clone()),
+            Self::Added(envelope) => NodeInput::Peer(envelope.clone()),
         }
     }
 }

@@ -9,7 +9,7 @@ use prost::Message;
 use prost_reflect::{DescriptorPool, DynamicMessage, FieldDescriptor, ReflectMessage as _};
 use quorate_core::{
     codec,
-    command::{Command, FullCommand, FullProposal},
+    command::{LogCommand, LogProposal},
     contract::LeaseTimes,
     level::{SHIPPED_LEVEL, VERSION},
     types::ClusterTime,
@@ -69,7 +69,7 @@ pub fn all() -> BTreeSet<String> {
     // An entry without a payload is refused for that, unless its tag is refused first.
     let is_known = |tag: &u16| {
         let entry = Bytes::from([&[VERSION][..], &tag.to_le_bytes(), &[0; 4]].concat());
-        codec::decode_full(&entry, SHIPPED_LEVEL).is_err_and(|error| !error.0.starts_with("command tag"))
+        codec::decode_proposal(&entry, SHIPPED_LEVEL).is_err_and(|error| !error.0.starts_with("command tag"))
     };
     // The upper half has only the tag that puts a digest in front of any command.
     let tags = (0..=u16::MAX / 2).filter(is_known).map(|tag| format!("tag {tag}"));
@@ -105,28 +105,33 @@ fn only_reads(field: &FieldDescriptor) -> bool {
 
     field.parent_message().name() == "ClientRequest"
         && pb::ClientRequest::decode(&bytes[..])
-            .is_ok_and(|request| Command::from_request(&request, &LeaseTimes::default()) == Ok(None))
+            .is_ok_and(|request| LogCommand::from_v1(&request, &LeaseTimes::default()) == Ok(None))
 }
 
-fn kinds(command: &FullCommand) -> Vec<String> {
-    let entry =
-        codec::encode_full(&FullProposal::new(ClusterTime(0), 0, None, command.clone()), SHIPPED_LEVEL);
-    let mut found = vec![format!("tag {}", u16::from_le_bytes([entry[1], entry[2]]))];
+/// The kind that the first tag of a proposal's entry stands for.
+fn tag_of(proposal: &LogProposal) -> String {
+    let entry = codec::encode_proposal(proposal, SHIPPED_LEVEL);
+    format!("tag {}", u16::from_le_bytes([entry[1], entry[2]]))
+}
 
-    // Each added command has a tag of its own.
-    let Some(command) = command.released() else { return found };
+fn kinds(proposal: &LogProposal) -> Vec<String> {
+    let mut bare = LogProposal::new(ClusterTime(0), 0, proposal.command.clone());
+    let mut found = vec![tag_of(&bare)];
 
-    found.extend(match command {
-        Command::As { command, .. } => kinds(&Command::clone(command).into()),
-        Command::Catalog { request, .. } | Command::Jobs { request } | Command::Sources { request } => {
-            cases_in("ClientRequest", &**request)
-        }
-        Command::Keys { request, .. } => cases_in("KeysRequest", &**request),
-        Command::Users { change } => {
+    // A command of feature level 9 or lower has its caller in front of it, under another tag.
+    bare.caller.clone_from(&proposal.caller);
+    found.push(tag_of(&bare));
+
+    found.extend(match &proposal.command {
+        LogCommand::Catalog { request, .. }
+        | LogCommand::Jobs { request }
+        | LogCommand::Sources { request } => cases_in("ClientRequest", &**request),
+        LogCommand::Keys { request, .. } => cases_in("KeysRequest", &**request),
+        LogCommand::Users { change } => {
             let change = Some(change.as_ref().clone());
             cases_in("ChangeUsersRequest", &pb::ChangeUsersRequest { request_id: None, change })
         }
-        Command::ChangeMembers { changes } => {
+        LogCommand::ChangeMembers { changes } => {
             changes.iter().flat_map(|it| cases_in("MemberChange", it)).collect()
         }
         _ => Vec::new(),

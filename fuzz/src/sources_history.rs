@@ -1,14 +1,14 @@
 //! A history with sources, a relay, a load and a transfer, for the seeds of commands and snapshots.
 
 use pb::{change_sources_request::Change, client_request::Body, source_config::Upstream};
-use quorate_core::{command::Command, level::SOURCES_LEVEL};
+use quorate_core::{command::LogCommand, level::SOURCES_LEVEL};
 use quorate_proto::v1 as pb;
 
-fn asked(request: impl Into<Body>) -> Command {
-    Command::Sources { request: Box::new(pb::ClientRequest { body: Some(request.into()) }) }
+fn asked(request: impl Into<Body>) -> LogCommand {
+    LogCommand::Sources { request: Box::new(pb::ClientRequest { body: Some(request.into()) }) }
 }
 
-pub(crate) fn commands() -> Vec<Command> {
+pub(crate) fn commands() -> Vec<LogCommand> {
     let change = |change| asked(pb::ChangeSourcesRequest { request_id: None, change: Some(change) });
     let worker = |name: &str| {
         asked(pb::RegisterWorkerRequest {
@@ -28,8 +28,8 @@ pub(crate) fn commands() -> Vec<Command> {
     };
     let sources = vec![pb::TaskSource { name: "a".into(), from: String::new() }];
     vec![
-        Command::OpenSession { ttl_ms: 10_000 },
-        Command::SetLevel { level: SOURCES_LEVEL },
+        LogCommand::OpenSession { ttl_ms: 10_000 },
+        LogCommand::SetLevel { level: SOURCES_LEVEL },
         worker("1"),
         worker("2"),
         worker("3"),

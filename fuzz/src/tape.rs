@@ -3,7 +3,7 @@
 use crate::choices::Choices;
 use bytes::Bytes;
 use quorate_core::{
-    Config, FullInput, Input, Node,
+    Config, Input, Node, NodeInput,
     contract::{FlowControl, LeaseTimes, MemberAddress, Recovered, Timing},
     tape::{StartRef, Tape, TapeError, TapeWriter, sealed},
     types::{ClusterId, NodeId, Now, RequestKey, StorageId, Time},
@@ -85,13 +85,13 @@ pub(crate) fn recorded() -> (Vec<u8>, Vec<u8>) {
     {
         let start = StartRef { config: &config, recovered: &recovered, seed: 1, now };
         let mut writer = TapeWriter::begin_full(|part: &[u8]| bytes.extend_from_slice(part), &start);
-        let mut node = Node::full(config.clone(), recovered.clone(), 1, now, None);
+        let mut node = Node::start(config.clone(), recovered.clone(), 1, now, None);
         let inputs = [
             Input::Deadline.into(),
             Input::PeerRefused { peer: NodeId(2), message: "no".to_owned() }.into(),
             Input::Peer(Box::default()).into(),
-            FullInput::Peer(Box::default()),
-            FullInput::Request(
+            NodeInput::Peer(Box::default()),
+            NodeInput::Request(
                 RequestKey(1),
                 Some(Default::default()),
                 Box::new(v2::SkipRequest::default().into()),
@@ -100,14 +100,14 @@ pub(crate) fn recorded() -> (Vec<u8>, Vec<u8>) {
         ];
         let mut inputs = inputs.into_iter();
         loop {
-            while let Some(output) = node.poll_full() {
+            while let Some(output) = node.next_output() {
                 writer.full_output(&output);
             }
             writer.end();
             let Some(input) = inputs.next() else { break };
             now.time = node.next_deadline().map_or(now.time, |(at, _)| at.max(now.time));
             writer.full_input(now, &input, false);
-            node.step_full(now, input);
+            node.process(now, input);
         }
     }
     let records = as_choices(&bytes);

@@ -246,13 +246,13 @@ async fn list(shared: &Shared) -> Result<(), Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_core::state::RecordKey;
+    use quorate_core::state::RecordId;
 
     #[test]
     fn the_right_to_a_project_is_that_to_its_key_alone() {
         let range = |name: &str| Things { area: "projects".into(), prefix: Some(name.into()) }.range().ok();
 
-        assert_eq!(range("web"), Some((RecordKey::Project("web".into()).public_key(), Bytes::new())));
+        assert_eq!(range("web"), Some((RecordId::Project("web".into()).public_key(), Bytes::new())));
         assert_eq!(range(""), None);
     }
 }

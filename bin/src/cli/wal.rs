@@ -13,7 +13,7 @@ use crate::{
     output::{self, Format, records::hex},
 };
 use clap::{Args, Subcommand};
-use quorate_core::{codec, command::FullCommand, level::FEATURE_LEVEL, types::Index};
+use quorate_core::{codec, level::FEATURE_LEVEL, types::Index};
 use serde_json::{Value, json};
 use std::{path::PathBuf, sync::Arc};
 
@@ -159,12 +159,8 @@ fn command(line: &Line) -> Option<String> {
         return Some("(first of a term)".to_owned());
     }
 
-    let text = match codec::decode_full(data, FEATURE_LEVEL).map(|proposal| proposal.command) {
-        Ok(FullCommand::Released(command)) => format!("{:?}", command.bare()),
-        Ok(FullCommand::Added(command, _)) => format!("{command:?}"),
-        Ok(_) | Err(_) => return Some("(not known)".to_owned()),
-    };
-    Some(text.chars().take_while(char::is_ascii_alphanumeric).collect())
+    let proposal = codec::decode_proposal(data, FEATURE_LEVEL);
+    Some(proposal.map_or("(not known)", |proposal| proposal.command.name()).to_owned())
 }
 
 fn as_text(line: &Line) -> String {
@@ -328,7 +324,7 @@ impl RepairArgs {
 mod tests {
     use super::*;
     use quorate_core::{
-        command::{AddedCommand, FullProposal},
+        command::{LogCommand, LogProposal},
         types::ClusterTime,
     };
     use quorate_proto::message;
@@ -343,8 +339,9 @@ mod tests {
             at: "log.1:4".into(),
             replace: vec!["DELETE FROM shop.secrets".into()],
         });
-        let (request, skip) = AddedCommand::from_request(&order.into()).unwrap().unwrap();
-        let proposal = FullProposal::new(ClusterTime(0), 0, request, skip.into());
+        let (request, skip) = LogCommand::from_v2(&order.into()).unwrap().unwrap();
+        let mut proposal = LogProposal::new(ClusterTime(0), 0, skip);
+        proposal.request = request;
 
         let line = Line {
             file: "wal".into(),
@@ -354,7 +351,7 @@ mod tests {
             index: None,
             term: None,
             text: String::new(),
-            data: Some(codec::encode_full(&proposal, FEATURE_LEVEL)),
+            data: Some(codec::encode_proposal(&proposal, FEATURE_LEVEL)),
         };
         assert_eq!(command(&line).as_deref(), Some("Skip"));
     }

@@ -5,7 +5,7 @@ use crate::requests::AnyRequest;
 use bytes::Bytes;
 use prost::Message as _;
 use quorate_core::{
-    FullInput, Input,
+    Input, NodeInput,
     contract::{LogPosition, Snapshot},
     types::{CallKey, NodeId, RequestKey},
 };
@@ -77,7 +77,7 @@ impl World {
             Event::AddedPeer { from, to, bytes } => {
                 if !self.cuts.links[from][to] {
                     let envelope = v2::Envelope::decode(bytes).expect("a node sends what it can read");
-                    self.step_master(to, FullInput::Peer(Box::new(envelope)));
+                    self.step_master(to, NodeInput::Peer(Box::new(envelope)));
                 }
             }
             Event::Disk { master, run, work } => {

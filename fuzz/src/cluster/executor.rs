@@ -4,7 +4,7 @@ use super::{Event, SERIAL, World, address_of, event::Call, master};
 use crate::{CLUSTER, choices::Choices, requests::AnyRequest};
 use prost::Message as _;
 use quorate_core::{
-    agent::{Agent, AgentConfig, AgentInput, AgentOutput, FullAgentInput, FullAgentOutput, ProcessEvent},
+    agent::{Agent, AgentConfig, AgentInput, AgentOutput, ExecutorInput, ExecutorOutput, ProcessEvent},
     offer,
     types::{AttemptId, CallKey, Incarnation, Now, RequestKey, TaskKey, Time},
 };
@@ -77,7 +77,7 @@ fn agent_of(index: usize, run: u64, now: Now) -> Agent {
         lease: master::lease_times(),
         ..AgentConfig::default()
     };
-    let program = if is_new(index) { Agent::full } else { Agent::new };
+    let program = if is_new(index) { Agent::start } else { Agent::new };
     program(config, 1_000 * (index as u64 + 1) + run, now)
 }
 
@@ -173,32 +173,32 @@ fn exited(code: i32) -> ProcessEvent {
 
 impl World {
     /// The one mutation of an agent.
-    pub(crate) fn step_executor(&mut self, index: usize, input: impl Into<FullAgentInput>) {
+    pub(crate) fn step_executor(&mut self, index: usize, input: impl Into<ExecutorInput>) {
         let now = self.now;
         let Some(agent) = &mut self.executors[index].agent else { return };
-        agent.step_full(now, input.into());
+        agent.process(now, input.into());
         self.drain_executor(index);
     }
 
     pub(crate) fn drain_executor(&mut self, index: usize) {
-        while let Some(output) = self.executors[index].agent.as_mut().and_then(Agent::poll_full) {
+        while let Some(output) = self.executors[index].agent.as_mut().and_then(Agent::next_output) {
             self.obey(index, output);
         }
     }
 
-    fn obey(&mut self, index: usize, output: FullAgentOutput) {
+    fn obey(&mut self, index: usize, output: ExecutorOutput) {
         match output {
-            FullAgentOutput::Released(output) => self.obey_released(index, output),
-            FullAgentOutput::Request { key, request, timeout, .. } => {
+            ExecutorOutput::Released(output) => self.obey_released(index, output),
+            ExecutorOutput::Request { key, request, timeout, .. } => {
                 self.executor_asks(index, key, AnyRequest::Added(request), timeout);
             }
-            FullAgentOutput::Start { attempt, specification, deadline, .. } => {
+            ExecutorOutput::Start { attempt, specification, deadline, .. } => {
                 self.start_attempt(index, attempt, &specification, deadline);
             }
-            FullAgentOutput::Fetch { attempt, order, .. } => {
+            ExecutorOutput::Fetch { attempt, order, .. } => {
                 self.step_executor(
                     index,
-                    FullAgentInput::Fetched { attempt, order, digest: Ok(format!("sha256:{order:064x}")) },
+                    ExecutorInput::Fetched { attempt, order, digest: Ok(format!("sha256:{order:064x}")) },
                 );
             }
             other => unreachable!("this driver does not carry out {other:?}"),
@@ -318,7 +318,7 @@ impl World {
         self.executors[index].asked.remove(&key);
 
         if is_new(index) {
-            self.step_executor(index, FullAgentInput::Reply { key, reply });
+            self.step_executor(index, ExecutorInput::Reply { key, reply });
         } else {
             let reply = reply.map(|reply| Box::new(reply.into_parts().0));
             self.step_executor(index, AgentInput::Reply { key, reply });
@@ -334,7 +334,7 @@ impl World {
         match call {
             Call::Released(call) => self.step_executor(index, AgentInput::Call { key, call }),
             Call::PreDispatch(request) => {
-                self.step_executor(index, FullAgentInput::PreDispatch { key, request });
+                self.step_executor(index, ExecutorInput::PreDispatch { key, request });
             }
         }
     }

@@ -8,7 +8,7 @@ use super::{
 use crate::CLUSTER;
 use prost::Message as _;
 use quorate_core::{
-    Config, FullInput, FullOutput, Input, Node, Output,
+    Config, Input, Node, NodeInput, NodeOutput, Output,
     contract::{FlowControl, LeaseTimes, MemberAddress, Timing},
     raft::Role,
     types::{NodeId, StorageId},
@@ -84,7 +84,7 @@ impl World {
         master.run += 1;
         master.must_stop = false;
         let durable = master.disk.hard_state.term;
-        let node = Node::full(config(master.id, master.replaced), master.disk.recovered(), seed, now, None);
+        let node = Node::start(config(master.id, master.replaced), master.disk.recovered(), seed, now, None);
         assert!(self.hostile || node.raft().term() >= durable, "a node came up without its term");
         master.node = Some(node);
         self.oracle.restarted(id_of(index));
@@ -157,10 +157,10 @@ impl World {
     }
 
     /// The one mutation of a master.
-    pub(crate) fn step_master(&mut self, index: usize, input: impl Into<FullInput>) {
+    pub(crate) fn step_master(&mut self, index: usize, input: impl Into<NodeInput>) {
         let now = self.now;
         let Some(node) = &mut self.masters[index].node else { return };
-        node.step_full(now, input.into());
+        node.process(now, input.into());
         self.drain_master(index);
     }
 
@@ -169,7 +169,7 @@ impl World {
             let disks: Vec<_> = self.masters.iter().map(|master| &master.disk).collect();
             self.oracle.observe(id_of(index), node, &disks, &self.masters[index].disk);
         }
-        while let Some(output) = self.masters[index].node.as_mut().and_then(Node::poll_full) {
+        while let Some(output) = self.masters[index].node.as_mut().and_then(Node::next_output) {
             self.carry_out(index, output);
         }
     }
@@ -188,10 +188,10 @@ impl World {
         Some(to)
     }
 
-    fn carry_out(&mut self, index: usize, output: FullOutput) {
+    fn carry_out(&mut self, index: usize, output: NodeOutput) {
         match output {
-            FullOutput::Released(output) => self.carry_out_released(index, output),
-            FullOutput::Send { to, envelope, .. } => {
+            NodeOutput::Released(output) => self.carry_out_released(index, output),
+            NodeOutput::Send { to, envelope, .. } => {
                 if let Some(to) = self.receiver(index, to, &envelope) {
                     self.events.push_back(Event::AddedPeer {
                         from: index,
@@ -200,8 +200,8 @@ impl World {
                     });
                 }
             }
-            FullOutput::Reply { key, reply, tail, .. } => self.replied(index, key, *reply, *tail),
-            FullOutput::PreDispatch { key, address, request, .. } => {
+            NodeOutput::Reply { key, reply, tail, .. } => self.replied(index, key, *reply, *tail),
+            NodeOutput::PreDispatch { key, address, request, .. } => {
                 let run = self.masters[index].run;
                 self.events.push_back(Event::Call {
                     master: index,
@@ -211,7 +211,7 @@ impl World {
                     call: Call::PreDispatch(request),
                 });
             }
-            FullOutput::Event(_) => {}
+            NodeOutput::Event(_) => {}
             other => unreachable!("this driver does not carry out {other:?}"),
         }
     }

@@ -19,10 +19,10 @@ use master::Master;
 use oracle::Oracle;
 use prost::Message as _;
 use quorate_core::{
-    FullInput, Input, Node,
+    Input, Node, NodeInput,
     agent::AgentInput,
     codec,
-    command::FullCommand,
+    command::LogProposal,
     level::SHIPPED_LEVEL,
     state::{ApplyContext, State},
     types::{Index, NodeId, Now, RequestKey, Time},
@@ -166,18 +166,17 @@ impl World {
         world
     }
 
-    /// The committed commands that were not refused.
-    pub(crate) fn applied(&self) -> Vec<FullCommand> {
+    /// The committed proposals that were not refused.
+    pub(crate) fn applied(&self) -> Vec<LogProposal> {
         let mut state = State::default();
         let mut applied = Vec::new();
 
         // The first entry of a term is empty.
         for (index, entry) in (1..).zip(self.oracle.entries()).filter(|(_, entry)| !entry.is_empty()) {
             let proposal =
-                codec::decode_full(entry, SHIPPED_LEVEL).expect("masters commit what they can read");
-            let reply =
-                state.apply_full(&ApplyContext { index: Index(index) }, proposal.clone()).released.reply;
-            applied.extend(Some(proposal.command).filter(|command| is_applied(command, &reply)));
+                codec::decode_proposal(entry, SHIPPED_LEVEL).expect("masters commit what they can read");
+            let reply = state.apply_proposal(&ApplyContext { index: Index(index) }, proposal.clone()).reply;
+            applied.extend(Some(proposal).filter(|proposal| is_applied(&proposal.command, &reply)));
         }
         applied
     }
@@ -307,7 +306,7 @@ impl World {
                     self.step_master(master, Input::Peer(Box::new(envelope)));
                 }
                 if let Ok(envelope) = v2::Envelope::decode(bytes) {
-                    self.step_master(master, FullInput::Peer(Box::new(envelope)));
+                    self.step_master(master, NodeInput::Peer(Box::new(envelope)));
                 }
             }
             _ => {

@@ -6,7 +6,7 @@ use crate::{
     requests::{self, AnyRequest},
 };
 use prost::Message as _;
-use quorate_core::{FullInput, Input, types::RequestKey};
+use quorate_core::{Input, NodeInput, types::RequestKey};
 use quorate_proto::{
     v1::{self as pb, client_reply::Body as Reply, client_request::Body as Request},
     v2::{self, added_request::Body as Added},
@@ -71,7 +71,7 @@ impl World {
                     Input::RequestAs { key, caller, request }.into()
                 }
                 (AnyRequest::Released(request), None) => Input::Request { key, request }.into(),
-                (AnyRequest::Added(request), caller) => FullInput::Request(key, caller, request),
+                (AnyRequest::Added(request), caller) => NodeInput::Request(key, caller, request),
             };
             self.step_master(master, input);
         }

@@ -3,7 +3,7 @@
 use super::{assert_located, first_line};
 use quorate::fuzzing::{self, Parsed};
 use quorate_core::{
-    command::{AddedCommand, Command, configuration},
+    command::{LogCommand, configuration},
     contract::LeaseTimes,
 };
 use quorate_proto::{
@@ -88,7 +88,7 @@ fn assert_applied(id: String, definition: v2::JobDefinition) {
     request.definition = Some(definition);
 
     let request = request.into();
-    let checked = AddedCommand::from_request(&request);
+    let checked = LogCommand::from_v2(&request);
     assert!(checked.is_ok(), "a master refuses {request:?}: {checked:?}");
 }
 
@@ -98,6 +98,6 @@ fn assert_accepted(mut body: Body) {
     }
 
     let request = pb::ClientRequest { body: Some(body) };
-    let checked = Command::from_request(&request, &LeaseTimes::default());
+    let checked = LogCommand::from_v1(&request, &LeaseTimes::default());
     assert!(checked.is_ok(), "a master refuses {request:?}: {checked:?}");
 }

@@ -42,7 +42,7 @@ pub(super) const KINDS: &[Kind] = &[
 
 /// What a state answers to a read of `quorate.v2`.
 fn answer<C: AddedCall>(state: &State, request: C) -> Option<C::Reply> {
-    let (reply, tail) = state.query_added(&request.into());
+    let (reply, tail) = state.query_v2(&request.into());
     C::reply(v2::FullReply::new(reply, tail))
 }
 

@@ -13,7 +13,7 @@ use crate::{
 use bytes::Bytes;
 use pb::{key_limits::History, keys_request::Call};
 use quorate_core::{
-    command::Command,
+    command::LogCommand,
     level::{KEYS_LEVEL, LARGE_REQUESTS_LEVEL, VALUE_FILES_LEVEL},
     limits::KEY_LEASE_TTL,
     state::{KeyLoader, State},
@@ -58,14 +58,14 @@ pub(crate) fn applied_index(database: &Reader<'_>) -> Checked<u64> {
     schema::number("the applied index", database.all(bucket::META)?.get(key::APPLIED_INDEX))
 }
 
-pub(crate) fn keys_command(call: Call) -> Command {
-    Command::Keys { request: Box::new(pb::KeysRequest { call: Some(call) }), once: false }
+pub(crate) fn keys_command(call: Call) -> LogCommand {
+    LogCommand::Keys { request: Box::new(pb::KeysRequest { call: Some(call) }), once: false }
 }
 
 /// Applies a command that the content of the database calls for.
-pub(crate) fn require(state: &mut State, command: Command) -> Checked<()> {
+pub(crate) fn require(state: &mut State, command: LogCommand) -> Checked<()> {
     state
-        .apply_offline(command)
+        .apply_unlogged(command)
         .map_err(|it| Problem::Unsupported(format!("what Quorate refuses: {}", it.message)))
 }
 
@@ -126,8 +126,8 @@ fn raise_level(state: &mut State) -> Checked<()> {
         return Ok(());
     }
 
-    require(state, Command::HoldLevel { most: 0 })?;
-    require(state, Command::SetLevel { level: VALUE_FILES_LEVEL })
+    require(state, LogCommand::HoldLevel { most: 0 })?;
+    require(state, LogCommand::SetLevel { level: VALUE_FILES_LEVEL })
 }
 
 /// Makes the database's leases those of the state.
@@ -164,7 +164,7 @@ pub(crate) fn disarm_alarms(state: &mut State) -> Checked<()> {
     }
 
     require(state, keys_command(Call::QuotaAlarm(false)))?;
-    require(state, Command::DisarmAlarm { node: None })
+    require(state, LogCommand::DisarmAlarm { node: None })
 }
 
 fn read_keys(database: &Reader<'_>, meta: &BTreeMap<Bytes, Bytes>) -> Checked<KeyLoader> {

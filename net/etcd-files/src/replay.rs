@@ -17,7 +17,7 @@ use bytes::Bytes;
 use pb::{change_users_request::Change, client_request::Body, keys_request::Call};
 use prost::{Message, Oneof};
 use quorate_core::{
-    command::Command, config::LeaseTimes, key_error::KeyError, limits::TXN_OPERATIONS, state::State,
+    command::LogCommand, config::LeaseTimes, key_error::KeyError, limits::TXN_OPERATIONS, state::State,
 };
 use quorate_proto::{
     etcd::{self, AlarmMember, AlarmType, TxnRequest, alarm_request::AlarmAction, request_op},
@@ -288,8 +288,8 @@ impl Replay {
 
         // Quorate makes these checks before it logs a request, and has a few that etcd has not.
         let asked = pb::ClientRequest { body: Some(request.clone().into()) };
-        match Command::from_request(&asked, &LeaseTimes::default()) {
-            Ok(_) => self.run(Command::Keys { request: Box::new(request), once: false }).map(drop),
+        match LogCommand::from_v1(&asked, &LeaseTimes::default()) {
+            Ok(_) => self.run(LogCommand::Keys { request: Box::new(request), once: false }).map(drop),
             Err(refusal) if KeyError::of(&refusal.message) == Some(KeyError::LeaseTooLong) => Ok(()),
             Err(refusal) => Err(unsupported(&refusal.message)),
         }
@@ -371,8 +371,8 @@ impl Replay {
     }
 
     /// Applies a command. Returns false if it fails with an error of etcd's own.
-    fn run(&mut self, command: Command) -> Checked<bool> {
-        match self.state.apply_offline(command) {
+    fn run(&mut self, command: LogCommand) -> Checked<bool> {
+        match self.state.apply_unlogged(command) {
             Ok(()) => Ok(true),
             Err(refusal) => match KeyError::of(&refusal.message) {
                 None | Some(KeyError::TooManyOperations) => Err(unsupported(&refusal.message)),

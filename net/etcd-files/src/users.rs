@@ -8,7 +8,7 @@ use crate::{
 use bytes::Bytes;
 use pb::change_users_request::Change;
 use quorate_core::{
-    command::Command,
+    command::LogCommand,
     state::{Access, State},
 };
 use quorate_proto::{
@@ -79,7 +79,7 @@ impl Accounts {
         changes.extend(is_enabled.then(enable));
 
         changes.into_iter().try_for_each(|change| {
-            state.apply_offline(command(change)).map_err(|refusal| {
+            state.apply_unlogged(command(change)).map_err(|refusal| {
                 Problem::Unsupported(format!("users or roles that Quorate refuses: {}", refusal.message))
             })
         })
@@ -108,8 +108,8 @@ pub(crate) fn enable() -> Change {
     Change::Enable(Bytes::new())
 }
 
-pub(crate) fn command(change: Change) -> Command {
-    Command::Users { change: Box::new(change) }
+pub(crate) fn command(change: Change) -> LogCommand {
+    LogCommand::Users { change: Box::new(change) }
 }
 
 fn require_own_name(key: &[u8], name: &str) -> Checked<()> {

@@ -2,10 +2,7 @@
 
 use crate::shared::rt::{self, Duration, Instant, lock};
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
-use quorate_core::{
-    trace::{AddedEvent, TraceEvent},
-    types::NodeId,
-};
+use quorate_core::{trace::ClusterEvent, types::NodeId};
 use quorate_proto::v1 as pb;
 use std::{
     collections::BTreeMap,
@@ -104,26 +101,20 @@ impl WorkDone {
     }
 
     /// Counts an event, if it is one of [`WorkDone::EVENTS`].
-    pub(crate) fn happened(&self, event: &TraceEvent) {
+    pub(crate) fn happened(&self, event: &ClusterEvent) {
         let place = match event {
-            TraceEvent::ElectionStarted { .. } => 0,
-            TraceEvent::SnapshotInstalled { .. } => 1,
-            TraceEvent::ExecutorGone { lost: true, .. } => 2,
-            TraceEvent::TaskPlaced { .. } => 3,
-            TraceEvent::TaskMoved { .. } => 4,
-            TraceEvent::JobSubmitted { .. } => 5,
-            TraceEvent::JobEnded { state: pb::JobState::Failed, .. } => 6,
-            TraceEvent::TaskPreempted { .. } => 7,
+            ClusterEvent::ElectionStarted { .. } => 0,
+            ClusterEvent::SnapshotInstalled { .. } => 1,
+            ClusterEvent::ExecutorGone { lost: true, .. } => 2,
+            ClusterEvent::TaskPlaced { .. } => 3,
+            ClusterEvent::TaskMoved { .. } => 4,
+            ClusterEvent::JobSubmitted { .. } => 5,
+            ClusterEvent::JobEnded { state: pb::JobState::Failed, .. } => 6,
+            ClusterEvent::TaskPreempted { .. } => 7,
+            ClusterEvent::OrderGiven(_) => 8,
             _ => return,
         };
         self.events[place].fetch_add(1, Relaxed);
-    }
-
-    /// Like [`happened`](Self::happened), for an added event.
-    pub(crate) fn added_happened(&self, event: &AddedEvent) {
-        if let AddedEvent::OrderGiven(_) = event {
-            self.events[8].fetch_add(1, Relaxed);
-        }
     }
 
     /// Updates the traffic of a peer, if it is a member.

@@ -14,8 +14,9 @@ use super::{
 };
 use quorate_core::{
     codec,
-    command::Command,
+    command::LogCommand,
     contract::{Entry, LogPosition, Recovered, Snapshot},
+    level::FEATURE_LEVEL,
     state::{self, InheritError, RecoveryBlocker},
     types::{Index, StorageId},
 };
@@ -84,8 +85,8 @@ pub(super) fn examine_beside(store: &SnapshotStore) -> Result<Survivor, Survivor
 
 /// Whether an entry changes keys, and so can fail only for lack of a value.
 fn changes_keys(entry: &Entry) -> bool {
-    codec::decode(&entry.data).is_ok_and(|proposal| {
-        matches!(proposal.command.bare(), Command::Keys { .. } | Command::CompareAndSet { .. })
+    codec::decode_proposal(&entry.data, FEATURE_LEVEL).is_ok_and(|proposal| {
+        matches!(proposal.command, LogCommand::Keys { .. } | LogCommand::CompareAndSet { .. })
     })
 }
 

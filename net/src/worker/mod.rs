@@ -31,7 +31,9 @@ use pb::client_reply::Body as Reply;
 use quorate_client::clock::time;
 pub use quorate_core::{agent::worker::Work, state::TargetKind};
 use quorate_core::{
-    agent::worker::{FullWorkerInput, FullWorkerOutput, UnitEnd, UnitId, Worker, WorkerInput, WorkerOutput},
+    agent::worker::{
+        MigrationWorkerInput, MigrationWorkerOutput, UnitEnd, UnitId, Worker, WorkerInput, WorkerOutput,
+    },
     types::Time,
 };
 use quorate_proto::{v1 as pb, v2};
@@ -80,7 +82,7 @@ pub struct Unit {
     id: UnitId,
     stop: watch::Receiver<bool>,
     leased_until: watch::Receiver<Option<Time>>,
-    events: mpsc::Sender<FullWorkerInput>,
+    events: mpsc::Sender<MigrationWorkerInput>,
 }
 
 impl Unit {
@@ -108,7 +110,7 @@ impl Unit {
     /// and `load`. `text` says the same to people and to older programs.
     pub async fn report(&self, measured: v2::Progress, text: String, loaded: bool) {
         let progress =
-            FullWorkerInput::Progress { unit: self.id, measured: Box::new(measured), text, loaded };
+            MigrationWorkerInput::Progress { unit: self.id, measured: Box::new(measured), text, loaded };
         let _gone = self.events.send(progress).await;
     }
 
@@ -147,7 +149,7 @@ pub async fn run_full<M: FullMigration>(
     migration: M,
     leave: impl Future<Output = ()>,
 ) -> Result<(), ClientError> {
-    let worker = Worker::full(with_incarnation(registration), time());
+    let worker = Worker::start(with_incarnation(registration), time());
     drive(client, worker, migration, leave).await
 }
 
@@ -187,14 +189,14 @@ async fn drive<M: FullMigration>(
         };
 
         driver.note(&input);
-        worker.step_full(time(), input);
+        worker.process(time(), input);
         if driver.leased_until.send_replace(worker.leased_until()).is_some()
             && worker.leased_until().is_none()
         {
             tracing::info!("the lease has ended: nothing runs until the masters say so");
         }
 
-        while let Some(output) = worker.poll_full() {
+        while let Some(output) = worker.next_output() {
             driver.carry_out(output)?;
         }
     }
@@ -205,7 +207,7 @@ async fn drive<M: FullMigration>(
 struct Driver<M> {
     client: Client,
     migration: Arc<M>,
-    events: mpsc::Sender<FullWorkerInput>,
+    events: mpsc::Sender<MigrationWorkerInput>,
     leased_until: watch::Sender<Option<Time>>,
     /// The running units, each with its stop signal and its task.
     units: BTreeMap<UnitId, (watch::Sender<bool>, Tasks)>,
@@ -217,14 +219,14 @@ struct Driver<M> {
 
 impl<M: FullMigration> Driver<M> {
     /// Sees an input before the worker does: forgets ended units, and logs or passes on a reply that is new.
-    fn note(&mut self, input: &FullWorkerInput) {
-        if let FullWorkerInput::Released(WorkerInput::Ended(unit, _))
-        | FullWorkerInput::FailedAtTransaction(unit, _) = input
+    fn note(&mut self, input: &MigrationWorkerInput) {
+        if let MigrationWorkerInput::Released(WorkerInput::Ended(unit, _))
+        | MigrationWorkerInput::FailedAtTransaction(unit, _) = input
         {
             self.units.remove(unit);
         }
 
-        if let FullWorkerInput::Answer(_, Some(answer)) = input
+        if let MigrationWorkerInput::Answer(_, Some(answer)) = input
             && let Some(reply) = answer.released.as_ref().and_then(|it| it.body.as_ref())
             && self.last_reply.as_ref() != Some(reply)
         {
@@ -237,14 +239,14 @@ impl<M: FullMigration> Driver<M> {
         }
     }
 
-    fn carry_out(&mut self, output: FullWorkerOutput) -> Result<(), ClientError> {
+    fn carry_out(&mut self, output: MigrationWorkerOutput) -> Result<(), ClientError> {
         match output {
-            FullWorkerOutput::Released(output) => return self.carry_out_released(output),
-            FullWorkerOutput::Ask(number, request) => {
+            MigrationWorkerOutput::Released(output) => return self.carry_out_released(output),
+            MigrationWorkerOutput::Ask(number, request) => {
                 let client = self.client.clone();
                 self.ask(number, async move { client.call_full(*request).await });
             }
-            FullWorkerOutput::Start { unit, work, order, .. } => {
+            MigrationWorkerOutput::Start { unit, work, order, .. } => {
                 self.start(unit, work.into(), Some(order.into()));
             }
             other => unreachable!("the worker's driver does not carry out {other:?}"),
@@ -295,7 +297,7 @@ impl<M: FullMigration> Driver<M> {
                     without_tail(Reply::Refusal(refusal(pb::RefusalCode::Unavailable, other.to_string())))
                 }
             };
-            let _gone = events.send(FullWorkerInput::Answer(number, Some(Box::new(reply)))).await;
+            let _gone = events.send(MigrationWorkerInput::Answer(number, Some(Box::new(reply)))).await;
         });
     }
 
@@ -317,7 +319,7 @@ impl<M: FullMigration> Driver<M> {
                 Ok(Err(FullWorkerError::Released(WorkerError::Lasting(why)))) => UnitEnd::Failed(why),
                 Ok(Err(FullWorkerError::AtTransaction(why))) => {
                     tracing::info!("{} ends: failed at a transaction: {why}", unit.work);
-                    let _gone = unit.events.send(FullWorkerInput::FailedAtTransaction(id, why)).await;
+                    let _gone = unit.events.send(MigrationWorkerInput::FailedAtTransaction(id, why)).await;
                     return;
                 }
                 Err(_) => UnitEnd::Failed("it has panicked".to_owned()),

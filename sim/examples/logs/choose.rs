@@ -1,8 +1,8 @@
 //! Chooses few logs that together reach much of the state machine.
 
-use crate::log::{AnyCommand, Log, kind_of, variant_of};
+use crate::log::{Log, kind_of, variant_of};
 use prost::Message as _;
-use quorate_core::state::Applied;
+use quorate_core::{command::LogCommand, state::ApplyOutcome};
 use quorate_proto::v1::client_reply::Body;
 use std::collections::BTreeSet;
 
@@ -16,8 +16,8 @@ pub(crate) struct Candidate {
 
 /// What an entry has done: how it was answered, which kinds of records it has changed, its events, and the marks that it has reached.
 pub(crate) fn traits(
-    command: &AnyCommand,
-    applied: &Applied,
+    command: &LogCommand,
+    applied: &ApplyOutcome,
     marks: impl Iterator<Item = &'static str>,
 ) -> Vec<String> {
     let answer = match &applied.reply.body {
@@ -25,7 +25,7 @@ pub(crate) fn traits(
         _ => "done".to_owned(),
     };
     let records = applied.touched.iter().map(variant_of);
-    let events = applied.trace.iter().map(variant_of);
+    let events = applied.events.iter().map(variant_of);
 
     let kind = kind_of(command);
     let effects = records.chain(events).chain([answer]).map(|effect| format!("{kind}: {effect}"));

@@ -3,14 +3,15 @@
 #[path = "entries.rs"]
 mod entries;
 
-pub(crate) use entries::{AnyCommand, kind_of};
+pub(crate) use entries::kind_of;
 
 use bytes::Bytes;
 use prost::Message;
 use quorate_core::{
     codec::CodecError,
+    command::LogCommand,
     limits,
-    state::{Applied, State},
+    state::{ApplyOutcome, State},
     types::Index,
 };
 use std::fmt::Debug;
@@ -59,7 +60,7 @@ pub(crate) fn apply(
     state: &mut State,
     index: Index,
     entry: &Bytes,
-) -> Result<(Step, Option<(AnyCommand, Applied)>), CodecError> {
+) -> Result<(Step, Option<(LogCommand, ApplyOutcome)>), CodecError> {
     let done = if entry.is_empty() {
         state.skip(index);
         None

@@ -1,7 +1,7 @@
 //! The loop around one real node that has no peers, and a disk that takes no time.
 
 use quorate_core::{
-    Config, FullInput, FullOutput, Input, Node, Output,
+    Config, Input, Node, NodeInput, NodeOutput, Output,
     contract::{
         FlowControl, HardState, LeaseTimes, LogBytes, LogPosition, MemberAddress, Recovered, Snapshot, Timing,
     },
@@ -55,7 +55,7 @@ impl LoneMaster {
             joins: false,
             level: SHIPPED_LEVEL,
         };
-        Self { node: Node::full(config, recovered, 1, now, None) }
+        Self { node: Node::start(config, recovered, 1, now, None) }
     }
 
     /// The node.
@@ -70,22 +70,22 @@ impl LoneMaster {
     pub fn turn(
         &mut self,
         now: Now,
-        inputs: Vec<FullInput>,
-        mut take: impl FnMut(FullOutput),
-    ) -> Vec<FullInput> {
+        inputs: Vec<NodeInput>,
+        mut take: impl FnMut(NodeOutput),
+    ) -> Vec<NodeInput> {
         let mut next = Vec::new();
         let mut inputs = inputs.into_iter();
 
         while let Some(input) = inputs.next() {
             if inputs.len() > 0 {
-                self.node.feed_full(now, input);
+                self.node.process_batched(now, input);
             } else {
-                self.node.step_full(now, input);
+                self.node.process(now, input);
             }
 
-            while let Some(output) = self.node.poll_full() {
+            while let Some(output) = self.node.next_output() {
                 match output {
-                    FullOutput::Released(Output::Write(write)) => {
+                    NodeOutput::Released(Output::Write(write)) => {
                         next.push(Input::WriteDone { io: write.io }.into());
                     }
                     other => take(other),

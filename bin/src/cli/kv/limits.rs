@@ -9,7 +9,7 @@ use crate::{
 };
 use clap::Args;
 use pb::key_limits::History;
-use quorate_core::{limits::TXN_OPERATIONS, state::RecordKey};
+use quorate_core::{limits::TXN_OPERATIONS, state::RecordId};
 use quorate_proto::{v1 as pb, wire::Wire as _};
 use serde_json::json;
 use std::time::Duration;
@@ -45,7 +45,7 @@ fn parse_history(text: &str) -> Result<Option<History>, Failure> {
 impl LimitsArgs {
     pub(super) async fn run(self, cluster: &Client, format: Format) -> Result<(), Failure> {
         let history = self.history.as_deref().map(parse_history).transpose()?;
-        let stored = cluster.get(RecordKey::KeyLimits.public_key()).await?.item.unwrap_or_default();
+        let stored = cluster.get(RecordId::KeyLimits.public_key()).await?.item.unwrap_or_default();
         let old = pb::KeyLimits::decode(stored.value)
             .map_err(|error| Failure::refused(format!("the limits: {error}")))?;
 

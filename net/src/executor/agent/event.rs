@@ -1,12 +1,12 @@
 //! What the service and the supervisors of an executor send to the loop that owns its agent.
 
-use quorate_core::agent::FullAgentInput;
+use quorate_core::agent::ExecutorInput;
 use quorate_proto::{v1 as pb, v2};
 use tokio::sync::oneshot;
 
 /// What the loop receives.
 pub(super) enum Event {
-    Input(FullAgentInput),
+    Input(ExecutorInput),
     /// The executor is to go on as another program.
     Restart,
     Call {

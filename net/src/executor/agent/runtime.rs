@@ -19,8 +19,7 @@ use crate::shared::{
 };
 use quorate_core::{
     agent::{
-        Agent, AgentConfig, AgentInput, AgentOutput, AgentTrace, FullAgentInput, FullAgentOutput,
-        ProcessEvent,
+        Agent, AgentConfig, AgentInput, AgentOutput, AgentTrace, ExecutorInput, ExecutorOutput, ProcessEvent,
     },
     limits,
     types::{AttemptId, CallKey, ExecutorId, RequestKey, Time},
@@ -105,7 +104,7 @@ pub async fn run_executor<H: Machine, M: MasterLink>(
         let unread = |why| AgentError::System { source: io::Error::other(format!("its restart: {why}")) };
         Agent::resume(config, seed, machine.now(), &bytes).map_err(unread)?
     } else if machine.takes_tails() {
-        Agent::full(config, seed, machine.now())
+        Agent::start(config, seed, machine.now())
     } else {
         Agent::new(config, seed, machine.now())
     };
@@ -145,7 +144,7 @@ pub async fn run_executor<H: Machine, M: MasterLink>(
 
 async fn measure(machine: Arc<impl Machine>, events: mpsc::Sender<Event>) -> Infallible {
     loop {
-        let measured = FullAgentInput::Measured(Box::new(machine.measure().await));
+        let measured = ExecutorInput::Measured(Box::new(machine.measure().await));
         // A loop that is behind gets the next one.
         let _ = events.try_send(Event::Input(measured));
     }
@@ -224,7 +223,7 @@ impl<H: Machine, M: MasterLink> Runtime<H, M> {
                 () = rt::sleep(wait) => AgentInput::Deadline.into(),
             };
             let was_cut_off = self.agent.is_cut_off();
-            self.agent.step_full(self.shared.machine.now(), input);
+            self.agent.process(self.shared.machine.now(), input);
             if self.agent.is_cut_off() && !was_cut_off {
                 tracing::warn!("the lease has ended: only the tasks of jobs with `disconnect` run on");
             }
@@ -257,16 +256,16 @@ impl<H: Machine, M: MasterLink> Runtime<H, M> {
     }
 
     /// Notes what an event means for the runtime, and turns it into the agent's input.
-    fn input(&mut self, event: Event) -> FullAgentInput {
+    fn input(&mut self, event: Event) -> ExecutorInput {
         match event {
             Event::Input(input) => {
-                if let FullAgentInput::Released(AgentInput::Process { attempt, event }) = &input
+                if let ExecutorInput::Released(AgentInput::Process { attempt, event }) = &input
                     && !matches!(event, ProcessEvent::Started | ProcessEvent::Checked { .. })
                 {
                     self.running.remove(attempt);
                     self.shared.roster.leave(attempt);
                 }
-                if let FullAgentInput::Reply { reply, .. } = &input {
+                if let ExecutorInput::Reply { reply, .. } = &input {
                     self.heard(reply.as_ref().and_then(|reply| reply.released.as_ref()));
                 }
                 input
@@ -283,7 +282,7 @@ impl<H: Machine, M: MasterLink> Runtime<H, M> {
                 let key = self.last_call;
                 match call {
                     Call::Released(call) => AgentInput::Call { key, call }.into(),
-                    Call::PreDispatch(request) => FullAgentInput::PreDispatch { key, request },
+                    Call::PreDispatch(request) => ExecutorInput::PreDispatch { key, request },
                 }
             }
         }
@@ -291,25 +290,25 @@ impl<H: Machine, M: MasterLink> Runtime<H, M> {
 
     /// Carries out what the agent asks for. Returns true when the agent has stopped.
     fn drain(&mut self) -> bool {
-        while let Some(output) = self.agent.poll_full() {
+        while let Some(output) = self.agent.next_output() {
             match output {
-                FullAgentOutput::Released(output) => {
+                ExecutorOutput::Released(output) => {
                     if self.carry_out(output).is_break() {
                         return true;
                     }
                 }
-                FullAgentOutput::Request { key, request, timeout, .. } => {
+                ExecutorOutput::Request { key, request, timeout, .. } => {
                     let masters = Arc::clone(&self.masters);
                     self.request(key, timeout, async move { masters.request_added(*request, timeout).await });
                 }
-                FullAgentOutput::Start { attempt, specification, tail, deadline, .. } => {
+                ExecutorOutput::Start { attempt, specification, tail, deadline, .. } => {
                     self.start(attempt, *specification, Some(*tail), deadline);
                 }
-                FullAgentOutput::Adopt { attempt, specification, tail, deadline, .. } => {
+                ExecutorOutput::Adopt { attempt, specification, tail, deadline, .. } => {
                     self.shared.roster.add(&attempt);
                     self.start(attempt, *specification, tail.map(|tail| *tail), deadline);
                 }
-                FullAgentOutput::Fetch { attempt, order, container, .. } => {
+                ExecutorOutput::Fetch { attempt, order, container, .. } => {
                     self.fetch(attempt, order, *container);
                 }
                 // Not the output itself: it may have the values of secrets.
@@ -368,7 +367,7 @@ impl<H: Machine, M: MasterLink> Runtime<H, M> {
         let events = self.shared.events.clone();
         rt::spawn(async move {
             let reply = rt::timeout(timeout, answer).await.flatten().map(Box::new);
-            let _ = events.send(Event::Input(FullAgentInput::Reply { key, reply })).await;
+            let _ = events.send(Event::Input(ExecutorInput::Reply { key, reply })).await;
         });
     }
 
@@ -451,8 +450,7 @@ impl<H: Machine, M: MasterLink> Runtime<H, M> {
         task.spawn(async move {
             let fetched = shared.machine.fetch_image(&container).await;
             let digest = fetched.map(|()| shared.machine.digest(&container.image).unwrap_or_default());
-            let _ =
-                shared.events.send(Event::Input(FullAgentInput::Fetched { attempt, order, digest })).await;
+            let _ = shared.events.send(Event::Input(ExecutorInput::Fetched { attempt, order, digest })).await;
         });
         self.fetches.insert(key, task);
     }

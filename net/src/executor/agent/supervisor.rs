@@ -13,7 +13,7 @@ use crate::shared::{
 };
 use futures::{FutureExt as _, StreamExt as _, stream::FuturesUnordered};
 use quorate_core::{
-    agent::{AgentInput, FullAgentInput, ProcessEvent},
+    agent::{AgentInput, ExecutorInput, ProcessEvent},
     types::Time,
 };
 use std::sync::Arc;
@@ -89,7 +89,7 @@ impl<H: Machine> Supervisor<H> {
             self.attempt.definition.container.as_ref().and_then(|it| machine.digest(&it.image))
         {
             let fetched =
-                FullAgentInput::Fetched { attempt: self.attempt.id.clone(), order: 0, digest: Ok(digest) };
+                ExecutorInput::Fetched { attempt: self.attempt.id.clone(), order: 0, digest: Ok(digest) };
             let _ = self.shared.events.send(Event::Input(fetched)).await;
         }
 

@@ -1,7 +1,7 @@
 //! Writes events to the log. Changes that a user sees are INFO, alarms are WARN.
 
 use quorate_core::{
-    trace::{AddedEvent, StepDown, TraceEvent},
+    trace::{ClusterEvent, StepDown},
     types::NodeId,
 };
 use quorate_proto::v1::{self as pb, client_reply::Body as Reply, client_request::Body as Ask};
@@ -33,69 +33,72 @@ pub(super) fn answered(reply: &pb::ClientReply) {
 }
 
 /// Writes one event.
-pub(crate) fn write(node: NodeId, event: &TraceEvent) {
+pub(crate) fn write(node: NodeId, event: &ClusterEvent) {
     match event {
-        TraceEvent::PreVoteStarted { term } => debug!(%node, %term, "asks whether it could win an election"),
-        TraceEvent::ElectionStarted { term } => info!(%node, %term, "asks for votes"),
-        TraceEvent::LeaderElected { term } => info!(%node, %term, "leads"),
-        TraceEvent::Following { term, leader: Some(leader) } => info!(%node, %term, %leader, "follows"),
-        TraceEvent::Following { term, leader: None } => info!(%node, %term, "knows no leader"),
-        TraceEvent::SteppedDown { term, reason } => {
+        ClusterEvent::PreVoteStarted { term } => {
+            debug!(%node, %term, "asks whether it could win an election")
+        }
+        ClusterEvent::ElectionStarted { term } => info!(%node, %term, "asks for votes"),
+        ClusterEvent::LeaderElected { term } => info!(%node, %term, "leads"),
+        ClusterEvent::Following { term, leader: Some(leader) } => info!(%node, %term, %leader, "follows"),
+        ClusterEvent::Following { term, leader: None } => info!(%node, %term, "knows no leader"),
+        ClusterEvent::SteppedDown { term, reason } => {
             warn!(%node, %term, reason = step_down(*reason), "leads no more");
         }
-        TraceEvent::NoVote { message } => warn!(%node, %message, "takes no part in votes"),
-        TraceEvent::Removed { message } => warn!(%node, %message, "takes no part any more"),
-        TraceEvent::MembershipChanged { index, membership } => {
+        ClusterEvent::NoVote { message } => warn!(%node, %message, "takes no part in votes"),
+        ClusterEvent::Removed { message } => warn!(%node, %message, "takes no part any more"),
+        ClusterEvent::MembershipChanged { index, membership } => {
             info!(%node, %index, %membership, "who takes part has changed");
         }
-        TraceEvent::Bootstrapped => info!(%node, "the cluster began"),
-        TraceEvent::SnapshotInstalled { index } => info!(%node, %index, "took a peer's snapshot in"),
-        TraceEvent::Compacted { index } => debug!(%node, %index, "shortened its log"),
-        TraceEvent::Audit { index, caller, action, refused } => {
+        ClusterEvent::Bootstrapped => info!(%node, "the cluster began"),
+        ClusterEvent::SnapshotInstalled { index } => info!(%node, %index, "took a peer's snapshot in"),
+        ClusterEvent::Compacted { index } => debug!(%node, %index, "shortened its log"),
+        ClusterEvent::Audit { index, caller, action, refused } => {
             audit(caller, action, Some(index.0), *refused);
+        }
+        ClusterEvent::TransferBegun { .. } | ClusterEvent::TransferGivenUp { .. } => {
+            debug!(%node, ?event, "an event");
+        }
+        ClusterEvent::ReadsHang => {
+            warn!(%node, "a read of a value file does not return, so another master is asked to lead: look at the disk");
+        }
+        ClusterEvent::CheckpointBehind => {
+            warn!(%node, "a checkpoint is far behind, so another master is asked to lead: look at the disk");
         }
         event => write_fleet(node, event),
     }
 }
 
-/// Like [`write()`], for an added event.
-pub(super) fn write_added(node: NodeId, event: &AddedEvent) {
-    if let AddedEvent::OrderGiven(order) = event {
-        // Its statements may hold the data of rows, so they are only counted.
-        let statements = order.replace.len();
-        info!(%node, source = order.source, task = order.task, at = order.at, to = order.to, statements, "a subtask has an order to skip");
-    } else if *event == AddedEvent::ReadsHang {
-        warn!(%node, "a read of a value file does not return, so another master is asked to lead: look at the disk");
-    } else if *event == AddedEvent::CheckpointBehind {
-        warn!(%node, "a checkpoint is far behind, so another master is asked to lead: look at the disk");
-    } else {
-        error!(%node, "an event has no line for the log: this is a bug");
-    }
-}
-
-fn write_fleet(node: NodeId, event: &TraceEvent) {
+fn write_fleet(node: NodeId, event: &ClusterEvent) {
     match event {
-        TraceEvent::ExecutorRegistered { executor } => info!(%node, %executor, "an executor registered"),
-        TraceEvent::ExecutorGone { executor, lost: false } => info!(%node, %executor, "an executor left"),
-        TraceEvent::ExecutorGone { executor, lost: true } => warn!(%node, %executor, "an executor is lost"),
-        TraceEvent::ExecutorAside { executor, for_ms, message } => {
+        ClusterEvent::ExecutorRegistered { executor } => info!(%node, %executor, "an executor registered"),
+        ClusterEvent::ExecutorGone { executor, lost: false } => info!(%node, %executor, "an executor left"),
+        ClusterEvent::ExecutorGone { executor, lost: true } => warn!(%node, %executor, "an executor is lost"),
+        ClusterEvent::ExecutorAside { executor, for_ms, message } => {
             warn!(%node, %executor, for_ms, %message, "an executor could not start a task, and is set aside");
         }
-        TraceEvent::LeaseMissed { lease } => warn!(%node, %lease, "a lease ran out"),
-        TraceEvent::TaskPlaced { attempt, executor } => {
+        ClusterEvent::LeaseMissed { lease } => warn!(%node, %lease, "a lease ran out"),
+        ClusterEvent::TaskPlaced { attempt, executor } => {
             info!(%node, %attempt, %executor, "a task was placed");
         }
-        TraceEvent::TaskMoved { attempt, executor } => {
+        ClusterEvent::TaskMoved { attempt, executor } => {
             warn!(%node, %attempt, %executor, "a task lost its executor");
         }
-        TraceEvent::TaskPreempted { task, by } => info!(%node, %task, %by, "a task is preempted"),
-        TraceEvent::TaskOnline { attempt } => info!(%node, %attempt, "a task runs"),
-        TraceEvent::TaskEnded { attempt, finished } => {
+        ClusterEvent::TaskPreempted { task, by } => info!(%node, %task, %by, "a task is preempted"),
+        ClusterEvent::TaskOnline { attempt } => info!(%node, %attempt, "a task runs"),
+        ClusterEvent::TaskEnded { attempt, finished } => {
             info!(%node, %attempt, finished, "a task's attempt ended");
         }
-        TraceEvent::JobSubmitted { job } => info!(%node, %job, "a job was accepted"),
-        TraceEvent::JobEnded { job, state } => info!(%node, %job, state = state.as_str_name(), "a job ended"),
-        other => debug!(%node, event = ?other, "an event"),
+        ClusterEvent::JobSubmitted { job } => info!(%node, %job, "a job was accepted"),
+        ClusterEvent::JobEnded { job, state } => {
+            info!(%node, %job, state = state.as_str_name(), "a job ended")
+        }
+        ClusterEvent::OrderGiven(order) => {
+            // Its statements may hold the data of rows, so they are only counted.
+            let statements = order.replace.len();
+            info!(%node, source = order.source, task = order.task, at = order.at, to = order.to, statements, "a subtask has an order to skip");
+        }
+        _ => error!(%node, "an event has no line for the log: this is a bug"),
     }
 }
 

@@ -34,10 +34,10 @@ use calls::Outgoing;
 use cold::ColdReaders;
 use quorate_core::{
     Input, Node, Output,
-    contract::{FullInput, FullOutput, Snapshot, StopReason, Write},
+    contract::{NodeInput, NodeOutput, Snapshot, StopReason, Write},
     limits::{CALLS_INFLIGHT, TURN_INPUTS},
     state::State,
-    trace::TraceEvent,
+    trace::ClusterEvent,
     types::{CallKey, NodeId, Now, RequestKey, Time},
     watch::Watches,
 };
@@ -154,14 +154,14 @@ impl Driver {
     pub(crate) async fn run(mut self, stored: v2::Provenance) -> StopReason {
         self.drain();
         if stored != v2::Provenance::default() {
-            self.feed(FullInput::Provenance(Box::new(stored)));
+            self.feed(NodeInput::Provenance(Box::new(stored)));
         }
         if self.is_tail_uncertain {
             tracing::warn!(
                 "the end of the log was torn or corrupt: this master votes only after it has heard from a leader or \
                  from all other voters"
             );
-            self.feed(FullInput::UncertainTail);
+            self.feed(NodeInput::UncertainTail);
         }
         let mut timer = Box::pin(rt::sleep_until(Instant::now()));
 
@@ -239,7 +239,7 @@ impl Driver {
     fn take(&mut self, work: Work) {
         match work {
             Work::Input(input) => self.feed(input.into()),
-            Work::AddedPeer(envelope) => self.feed(FullInput::Peer(envelope)),
+            Work::AddedPeer(envelope) => self.feed(NodeInput::Peer(envelope)),
             Work::Request { key, caller, request, reply } => {
                 // The client may have gone while the request waited in its queue.
                 if !reply.is_closed() {
@@ -250,7 +250,7 @@ impl Driver {
                             Input::RequestAs { key, caller, request }.into()
                         }
                         (Asked::Released(request), None) => Input::Request { key, request }.into(),
-                        (Asked::Added(request), caller) => FullInput::Request(key, caller, request),
+                        (Asked::Added(request), caller) => NodeInput::Request(key, caller, request),
                     });
                 }
             }
@@ -270,7 +270,7 @@ impl Driver {
             Work::Describe(_) => {}
             Work::History(other, reply) => {
                 if let Some(other) = other {
-                    self.feed(FullInput::History(other));
+                    self.feed(NodeInput::History(other));
                 }
                 drop(reply.send(self.node.history()));
             }
@@ -279,7 +279,7 @@ impl Driver {
         }
     }
 
-    fn feed(&mut self, input: FullInput) {
+    fn feed(&mut self, input: NodeInput) {
         self.inputs += 1;
         self.step(input, true);
     }
@@ -297,7 +297,7 @@ impl Driver {
     }
 
     /// One step of the node. All outputs are taken before the next input. `fed`: more inputs of the same batch follow.
-    fn step(&mut self, input: FullInput, fed: bool) {
+    fn step(&mut self, input: NodeInput, fed: bool) {
         if self.stop.is_some() {
             return;
         }
@@ -312,9 +312,9 @@ impl Driver {
         }
 
         if fed {
-            self.node.feed_full(now, input);
+            self.node.process_batched(now, input);
         } else {
-            self.node.step_full(now, input);
+            self.node.process(now, input);
         }
         self.fed = fed;
 
@@ -323,7 +323,7 @@ impl Driver {
 
     /// Carries out all outputs of the node, and publishes its leader and a decided divergence.
     fn drain(&mut self) {
-        while let Some(output) = self.node.poll_full() {
+        while let Some(output) = self.node.next_output() {
             if let Some(tape) = &mut self.tape {
                 tape.full_output(&output);
             }
@@ -349,20 +349,17 @@ impl Driver {
         }
     }
 
-    fn carry_out(&mut self, output: FullOutput) {
+    fn carry_out(&mut self, output: NodeOutput) {
         match output {
-            FullOutput::Released(output) => self.carry_out_released(output),
-            FullOutput::Send { to, lane, envelope, .. } => {
+            NodeOutput::Released(output) => self.carry_out_released(output),
+            NodeOutput::Send { to, lane, envelope, .. } => {
                 self.outlets.peers.push(to, lane, PeerMessage::Added(envelope));
             }
-            FullOutput::Reply { key, reply, tail, .. } => self.reply(key, reply, Some(tail)),
-            FullOutput::PreDispatch { key, address, request, .. } => {
+            NodeOutput::Reply { key, reply, tail, .. } => self.reply(key, reply, Some(tail)),
+            NodeOutput::PreDispatch { key, address, request, .. } => {
                 self.call(key, address, Outgoing::PreDispatch(request));
             }
-            FullOutput::Event(event) => {
-                self.outlets.work.added_happened(&event);
-                log_lines::write_added(self.id, &event);
-            }
+            NodeOutput::Event(event) => self.tell(&event),
             // The output is not shown, because it may hold a secret.
             _ => unreachable!("the driver carries out every output of its node"),
         }
@@ -390,7 +387,7 @@ impl Driver {
                 let _ = self.outlets.changes.send(Change { index, jobs: jobs.into() });
             }
             Output::Members(members) => self.outlets.peers.follow(members),
-            Output::Trace(event) => self.tell(&event),
+            Output::Trace(event) => self.tell(&event.into()),
             Output::Stop(reason) => self.stop = Some(reason),
         }
     }
@@ -404,11 +401,11 @@ impl Driver {
     }
 
     /// Logs an event, unless it happened before the node started.
-    fn tell(&mut self, event: &TraceEvent) {
+    fn tell(&mut self, event: &ClusterEvent) {
         let news = self.node.news();
         let new = match event {
-            TraceEvent::MembershipChanged { index, .. } => news.is_new(*index),
-            event if event.of_state() => {
+            ClusterEvent::MembershipChanged { index, .. } => news.is_new(*index),
+            event if event.is_repeated_at_start() => {
                 self.events += 1;
                 self.events > news.old()
             }

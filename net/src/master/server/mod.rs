@@ -329,7 +329,7 @@ fn assemble<L: LogWriter, S: SnapshotFiles>(
     let (recorder, tape) = tape.map_or((None, None), |(recorder, tape)| (Some(recorder), tape));
 
     let node = if is_full {
-        Node::full(config, recovered, seed, now, checkpoint_bytes)
+        Node::start(config, recovered, seed, now, checkpoint_bytes)
     } else {
         tracing::warn!(
             "the source of the tape is not full: this master keeps its cluster at feature level 9"

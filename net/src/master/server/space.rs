@@ -10,7 +10,7 @@ use crate::{
     },
     storage::{Disk, SpaceLimits, space::used_bytes},
 };
-use quorate_core::state::RecordKey;
+use quorate_core::state::RecordId;
 use quorate_proto::{
     v1::{self as pb, client_reply::Body as Reply, client_request::Body as Ask},
     wire::Wire as _,
@@ -62,7 +62,7 @@ pub(super) async fn watch(disk: Arc<dyn Disk>, limits: SpaceLimits, node: NodeHa
 
 /// Whether the state contains a disk space alarm of this node. `None`: a node whose state has diverged answers no read.
 async fn is_raised(node: &NodeHandle) -> Option<bool> {
-    let key = RecordKey::Alarm(node.identity().node).public_key();
+    let key = RecordId::Alarm(node.identity().node).public_key();
     let get = pb::GetRequest { key, stale: true };
     let known = node.request(pb::ClientRequest { body: Some(Ask::Get(get)) }).await;
     let Ok(Some(Reply::Get(reply))) = known.map(|reply| reply.body) else { return None };

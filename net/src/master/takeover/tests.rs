@@ -5,14 +5,14 @@ use super::{
     *,
 };
 use crate::storage::{MemoryDisk, StorageOptions, directory};
-use quorate_core::{command::Command, level::SHIPPED_LEVEL, random::Rng};
+use quorate_core::{command::LogCommand, level::SHIPPED_LEVEL, random::Rng};
 use std::sync::Arc;
 
 const NODE: NodeId = NodeId(0xabc);
 
 fn candidate(term: u64, index: u64) -> Candidate {
     let mut state = State::default();
-    state.apply_offline(Command::SetLevel { level: SHIPPED_LEVEL }).unwrap();
+    state.apply_unlogged(LogCommand::SetLevel { level: SHIPPED_LEVEL }).unwrap();
 
     let members = vec![pb::TakeoverMember { id: NODE.0, peer_address: "a:2380".to_owned() }];
     let mut offer = pb::TakeoverOffer { etcd_cluster: 7, term, index, revision: 1, cluster: 0, members };

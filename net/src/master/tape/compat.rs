@@ -1,15 +1,15 @@
 //! What a recorder gets that was written before there were added inputs.
 
-use quorate_core::{Input, contract::FullInput};
+use quorate_core::{Input, contract::NodeInput};
 use std::borrow::Cow;
 
 /// The released input that has the same effect on a node of feature level 9, which lowers an added request in the same way.
-pub(super) fn released_input(input: &FullInput) -> Cow<'_, Input> {
-    if let FullInput::Released(input) = input {
+pub(super) fn released_input(input: &NodeInput) -> Cow<'_, Input> {
+    if let NodeInput::Released(input) = input {
         return Cow::Borrowed(input);
     }
 
-    if let FullInput::Request(key, caller, request) = input
+    if let NodeInput::Request(key, caller, request) = input
         && let Ok(Some(request)) = request.to_released()
     {
         let request = Box::new(request);

@@ -14,7 +14,7 @@ use crate::shared::rt::Finished;
 use core::fmt::Debug;
 use quorate_core::{
     Input, Output,
-    contract::{FullInput, FullOutput},
+    contract::{NodeInput, NodeOutput},
     tape::{StartRef, TapeWriter},
     types::Now,
 };
@@ -31,13 +31,13 @@ pub trait Recorder: Send {
 
     /// Like [`input`](Self::input), with any input. The driver calls only this one. The default hands on the released input that
     /// does the same.
-    fn full_input(&mut self, now: Now, input: &FullInput, fed: bool) {
+    fn full_input(&mut self, now: Now, input: &NodeInput, fed: bool) {
         self.input(now, &compat::released_input(input), fed);
     }
 
     /// Like [`output`](Self::output), with any output. The driver calls only this one. The default hands on its released part.
-    fn full_output(&mut self, output: &FullOutput) {
-        if let FullOutput::Released(output) = output {
+    fn full_output(&mut self, output: &NodeOutput) {
+        if let NodeOutput::Released(output) = output {
             self.output(output);
         } else if let Some(output) = output.clone().into_released() {
             self.output(&output);
@@ -56,8 +56,8 @@ pub trait TapeSource: Send + Debug {
     /// The system cannot start a thread.
     fn begin(self: Box<Self>, start: &StartRef<'_>) -> io::Result<Recording>;
 
-    /// Whether its tape is for [`Node::full`](quorate_core::Node::full), and its recorder takes every [`FullInput`] and
-    /// [`FullOutput`]. If not, the master keeps its cluster at feature level 9, so that the tape replays.
+    /// Whether its tape is for [`Node::start`](quorate_core::Node::start), and its recorder takes every [`NodeInput`] and
+    /// [`NodeOutput`]. If not, the master keeps its cluster at feature level 9, so that the tape replays.
     fn is_full(&self) -> bool {
         false
     }
@@ -76,11 +76,11 @@ impl<S: FnMut(&[u8]) + Send> Recorder for TapeWriter<S> {
         Self::end(self);
     }
 
-    fn full_input(&mut self, now: Now, input: &FullInput, fed: bool) {
+    fn full_input(&mut self, now: Now, input: &NodeInput, fed: bool) {
         Self::full_input(self, now, input, fed);
     }
 
-    fn full_output(&mut self, output: &FullOutput) {
+    fn full_output(&mut self, output: &NodeOutput) {
         Self::full_output(self, output);
     }
 }

@@ -7,9 +7,9 @@ use crate::shared::{
 };
 use quorate_core::{
     Input, Output,
-    contract::{FullInput, FullOutput},
+    contract::{NodeInput, NodeOutput},
     tape::{StartRef, TapeWriter},
-    trace::AddedEvent,
+    trace::ClusterEvent,
     types::Now,
 };
 use quorate_proto::wire::Wire;
@@ -68,7 +68,7 @@ impl Sink {
 /// The input of a step, as [`Recorder::full_input`] got it.
 struct StepInput {
     now: Now,
-    input: FullInput,
+    input: NodeInput,
     /// More inputs of the same batch follow.
     fed: bool,
 }
@@ -77,7 +77,7 @@ struct StepInput {
 struct Taken {
     /// `None`: these are the outputs of the node's start.
     input: Option<StepInput>,
-    outputs: Vec<FullOutput>,
+    outputs: Vec<NodeOutput>,
     /// Whether the node finished the step.
     whole: bool,
     /// The estimated size in memory, in bytes.
@@ -180,7 +180,7 @@ struct QueuedRecorder {
     /// The weight of the steps in the queue.
     waiting: Arc<AtomicUsize>,
     input: Option<StepInput>,
-    outputs: Vec<FullOutput>,
+    outputs: Vec<NodeOutput>,
     /// Whether a step has begun and not ended.
     under_way: bool,
 }
@@ -227,14 +227,14 @@ impl Recorder for QueuedRecorder {
         self.full_output(&output.clone().into());
     }
 
-    fn full_input(&mut self, now: Now, input: &FullInput, fed: bool) {
+    fn full_input(&mut self, now: Now, input: &NodeInput, fed: bool) {
         if self.queue.is_some() {
             self.under_way = true;
             self.input = Some(StepInput { now, input: input.clone(), fed });
         }
     }
 
-    fn full_output(&mut self, output: &FullOutput) {
+    fn full_output(&mut self, output: &NodeOutput) {
         if self.queue.is_some() {
             self.outputs.push(output.clone());
         }
@@ -255,35 +255,35 @@ impl Drop for QueuedRecorder {
     }
 }
 
-fn input_weight(input: &FullInput) -> usize {
+fn input_weight(input: &NodeInput) -> usize {
     SMALL_BYTES
         + match input {
-            FullInput::Released(Input::Peer(envelope)) => envelope.encoded_len(),
-            FullInput::Released(Input::Request { request, .. } | Input::RequestAs { request, .. }) => {
+            NodeInput::Released(Input::Peer(envelope)) => envelope.encoded_len(),
+            NodeInput::Released(Input::Request { request, .. } | Input::RequestAs { request, .. }) => {
                 request.encoded_len()
             }
-            FullInput::Released(Input::SnapshotChunkRead { chunk: Some((data, _)), .. }) => data.len(),
-            FullInput::Released(Input::CallDone { reply: Some(reply), .. }) => reply.encoded_len(),
-            FullInput::Peer(envelope) => envelope.encoded_len(),
-            FullInput::Request(_, _, request) => request.encoded_len(),
+            NodeInput::Released(Input::SnapshotChunkRead { chunk: Some((data, _)), .. }) => data.len(),
+            NodeInput::Released(Input::CallDone { reply: Some(reply), .. }) => reply.encoded_len(),
+            NodeInput::Peer(envelope) => envelope.encoded_len(),
+            NodeInput::Request(_, _, request) => request.encoded_len(),
             _ => 0,
         }
 }
 
-fn output_weight(output: &FullOutput) -> usize {
+fn output_weight(output: &NodeOutput) -> usize {
     SMALL_BYTES
         + match output {
-            FullOutput::Released(Output::Send { envelope, .. }) => envelope.encoded_len(),
-            FullOutput::Released(Output::Write(write)) => {
+            NodeOutput::Released(Output::Send { envelope, .. }) => envelope.encoded_len(),
+            NodeOutput::Released(Output::Write(write)) => {
                 write.entries.iter().map(|entry| entry.data.len() + SMALL_BYTES).sum()
             }
-            FullOutput::Released(Output::StoreSnapshotChunk { data, .. }) => data.len(),
-            FullOutput::Released(Output::Reply { reply, .. }) => reply.encoded_len(),
-            FullOutput::Released(Output::Call { call, .. }) => call.encoded_len(),
-            FullOutput::Send { envelope, .. } => envelope.encoded_len(),
-            FullOutput::Reply { reply, tail, .. } => reply.encoded_len() + tail.encoded_len(),
-            FullOutput::PreDispatch { request, .. } => request.encoded_len(),
-            FullOutput::Event(AddedEvent::OrderGiven(order)) => order.encoded_len(),
+            NodeOutput::Released(Output::StoreSnapshotChunk { data, .. }) => data.len(),
+            NodeOutput::Released(Output::Reply { reply, .. }) => reply.encoded_len(),
+            NodeOutput::Released(Output::Call { call, .. }) => call.encoded_len(),
+            NodeOutput::Send { envelope, .. } => envelope.encoded_len(),
+            NodeOutput::Reply { reply, tail, .. } => reply.encoded_len() + tail.encoded_len(),
+            NodeOutput::PreDispatch { request, .. } => request.encoded_len(),
+            NodeOutput::Event(ClusterEvent::OrderGiven(order)) => order.encoded_len(),
             _ => 0,
         }
 }

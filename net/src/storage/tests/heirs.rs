@@ -11,8 +11,9 @@ use crate::storage::{
 };
 use quorate_core::{
     codec,
-    command::{Command, Proposal, RequestId},
+    command::{LogCommand, LogProposal, RequestId},
     contract::Snapshot,
+    level::{FEATURE_LEVEL, FIRST_LEVEL},
     random::Rng,
     state::{ApplyContext, RecoveryBlocker},
     types::{ClusterTime, SessionId},
@@ -21,16 +22,17 @@ use quorate_proto::v1 as pb;
 
 const NEW: StorageId = StorageId(0x00E1);
 
-fn proposal(command: Command, request: u64) -> Proposal {
+fn proposal(command: LogCommand, request: u64) -> LogProposal {
     let id = || RequestId { session: session(), sequence: request, lowest_open: 1 };
-    let request = (request > 0).then(id);
-    Proposal { time: ClusterTime(5), wall_ms: 0, request, command }
+    let mut proposal = LogProposal::new(ClusterTime(5), 0, command);
+    proposal.request = (request > 0).then(id);
+    proposal
 }
 
 /// The session that the second entry opens.
 fn session() -> SessionId {
-    let open = proposal(Command::OpenSession { ttl_ms: 5_000 }, 0);
-    let reply = State::default().apply(&ApplyContext { index: Index(2) }, open).reply.body;
+    let open = proposal(LogCommand::OpenSession { ttl_ms: 5_000 }, 0);
+    let reply = State::default().apply_proposal(&ApplyContext { index: Index(2) }, open).reply.body;
     let Some(pb::client_reply::Body::OpenSession(reply)) = reply else { panic!("{reply:?}") };
     SessionId(reply.session)
 }
@@ -50,14 +52,14 @@ fn member(id: u64) -> pb::MemberRecord {
 /// The founding of the cluster, a session, and a key for each index from 3 on.
 fn command(index: u64) -> Bytes {
     let proposal = match index {
-        1 => proposal(Command::FoundMembers { members: (1..=3).map(member).collect() }, 0),
-        2 => proposal(Command::OpenSession { ttl_ms: 5_000 }, 0),
+        1 => proposal(LogCommand::FoundMembers { members: (1..=3).map(member).collect() }, 0),
+        2 => proposal(LogCommand::OpenSession { ttl_ms: 5_000 }, 0),
         _ => {
             let key = Bytes::from(format!("key/{index}"));
-            proposal(Command::Put { key, value: vec![7; 300].into() }, index)
+            proposal(LogCommand::Put { key, value: vec![7; 300].into() }, index)
         }
     };
-    codec::encode(&proposal)
+    codec::encode_proposal(&proposal, FIRST_LEVEL)
 }
 
 fn real(term: u64, from: u64, to: u64, commit: u64) -> Write {
@@ -69,7 +71,10 @@ fn real(term: u64, from: u64, to: u64, commit: u64) -> Write {
 fn state(to: u64) -> State {
     let mut state = State::default();
     for index in 1..=to {
-        state.apply(&ApplyContext { index: Index(index) }, codec::decode(&command(index)).unwrap());
+        state.apply_proposal(
+            &ApplyContext { index: Index(index) },
+            codec::decode_proposal(&command(index), FEATURE_LEVEL).unwrap(),
+        );
     }
     state
 }
@@ -165,7 +170,10 @@ fn a_second_recovery_keeps_the_configured_cluster_id() {
     let at = storage.snapshots().newest().unwrap().unwrap();
     let add = pb::AddMember { id: 9, peer_address: "m9:1".into(), client_address: "m9:2".into() };
     let change = pb::MemberChange { change: Some(pb::member_change::Change::Add(add)) };
-    let session = codec::encode(&proposal(Command::ChangeMembers { changes: vec![change] }, 900));
+    let session = codec::encode_proposal(
+        &proposal(LogCommand::ChangeMembers { changes: vec![change] }, 900),
+        FIRST_LEVEL,
+    );
     let entry = Entry { term: Term(7), index: at.index.next(), data: session };
     storage.write(&[Write { entries: vec![entry], ..nothing() }]).unwrap();
     drop(storage);

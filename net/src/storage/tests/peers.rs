@@ -51,7 +51,8 @@ impl Alone {
     }
 
     fn settle(&mut self) {
-        while let Some(output) = self.node.poll_output() {
+        while let Some(output) = self.node.next_output() {
+            let Some(output) = output.into_released() else { continue };
             let done = match output {
                 Output::Write(write) => {
                     let written = self.storage.write(std::slice::from_ref(&write));
@@ -69,7 +70,7 @@ impl Alone {
                 _ => continue,
             };
             match done {
-                Ok(input) if !self.broken => self.node.step(self.now, input),
+                Ok(input) if !self.broken => self.node.process(self.now, input.into()),
                 Ok(_) => {}
                 Err(_) => self.broken = true,
             }
@@ -83,7 +84,7 @@ impl Alone {
             && !self.broken
         {
             self.now.time = self.now.time.max(at);
-            self.node.step(self.now, Input::Deadline);
+            self.node.process(self.now, Input::Deadline.into());
             self.settle();
         }
         self.now.time = end;
@@ -91,7 +92,7 @@ impl Alone {
 
     fn ask(&mut self, request: Request) -> Option<Reply> {
         let request = Box::new(pb::ClientRequest { body: Some(request) });
-        self.node.step(self.now, Input::Request { key: RequestKey(1), request });
+        self.node.process(self.now, Input::Request { key: RequestKey(1), request }.into());
         self.settle();
         self.answer.take()
     }

@@ -2,8 +2,8 @@
 
 use super::{Cluster, Timer, processes::Process};
 use quorate_core::{
-    FullInput, Input,
-    agent::{Agent, AgentConfig, AgentInput, AgentOutput, AgentTrace, FullAgentInput, FullAgentOutput},
+    Input, NodeInput,
+    agent::{Agent, AgentConfig, AgentInput, AgentOutput, AgentTrace, ExecutorInput, ExecutorOutput},
     types::{AttemptId, ExecutorId, RequestKey, Time},
 };
 use std::{collections::BTreeMap, mem, sync::Arc, time::Duration};
@@ -31,7 +31,7 @@ impl Cluster {
         let executor = &mut self.hosts[host].executor;
 
         executor.agent =
-            executor.config.as_deref().map(|config| Agent::full(config.clone(), serial, self.now));
+            executor.config.as_deref().map(|config| Agent::start(config.clone(), serial, self.now));
         executor.serial = serial;
         self.tell_agent(host, AgentInput::Deadline);
     }
@@ -45,7 +45,7 @@ impl Cluster {
         }
     }
 
-    pub(super) fn tell_agent(&mut self, host: usize, input: impl Into<FullAgentInput>) {
+    pub(super) fn tell_agent(&mut self, host: usize, input: impl Into<ExecutorInput>) {
         self.to_agents.push_back((host, input.into()));
     }
 
@@ -55,9 +55,9 @@ impl Cluster {
         }
     }
 
-    pub(super) fn step_agent(&mut self, host: usize, input: FullAgentInput) {
+    pub(super) fn step_agent(&mut self, host: usize, input: ExecutorInput) {
         let Some(agent) = &mut self.hosts[host].executor.agent else { return };
-        agent.step_full(self.now, input);
+        agent.process(self.now, input);
 
         if let Some(deadline) = agent.next_deadline()
             && self.hosts[host].executor.wake.is_none_or(|wake| deadline < wake)
@@ -66,34 +66,34 @@ impl Cluster {
             self.set_timer(deadline, Timer::Agent(host));
         }
 
-        while let Some(output) = self.hosts[host].executor.agent.as_mut().and_then(Agent::poll_full) {
+        while let Some(output) = self.hosts[host].executor.agent.as_mut().and_then(Agent::next_output) {
             self.on_agent_output(host, output);
         }
     }
 
-    fn on_agent_output(&mut self, host: usize, output: FullAgentOutput) {
-        use FullAgentOutput::Released;
+    fn on_agent_output(&mut self, host: usize, output: ExecutorOutput) {
+        use ExecutorOutput::Released;
 
         match output {
             Released(AgentOutput::Request { key, request, timeout }) => {
                 self.send(host, key, timeout, |key| Input::Request { key, request }.into());
             }
-            FullAgentOutput::Request { key, request, timeout, .. } => {
-                self.send(host, key, timeout, |key| FullInput::Request(key, None, request));
+            ExecutorOutput::Request { key, request, timeout, .. } => {
+                self.send(host, key, timeout, |key| NodeInput::Request(key, None, request));
             }
             Released(AgentOutput::CallReply { key, reply }) => {
                 self.to_master.push(Input::CallDone { key, reply: Some(reply) }.into());
             }
 
             Released(AgentOutput::Start { attempt, specification, .. })
-            | FullAgentOutput::Start { attempt, specification, .. } => {
+            | ExecutorOutput::Start { attempt, specification, .. } => {
                 self.start_process(host, attempt, &specification);
             }
             Released(AgentOutput::Check { attempt }) => self.check_process(host, attempt),
             Released(AgentOutput::Terminate { attempt }) => self.terminate_process(host, &attempt),
             Released(AgentOutput::Kill { attempt }) => self.kill_process(host, &attempt),
-            FullAgentOutput::Fetch { attempt, order, .. } => {
-                self.tell_agent(host, FullAgentInput::Fetched { attempt, order, digest: Ok(String::new()) });
+            ExecutorOutput::Fetch { attempt, order, .. } => {
+                self.tell_agent(host, ExecutorInput::Fetched { attempt, order, digest: Ok(String::new()) });
             }
 
             Released(AgentOutput::Trace(AgentTrace::Registered { executor })) => {
@@ -114,7 +114,7 @@ impl Cluster {
         host: usize,
         key: RequestKey,
         timeout: Duration,
-        input: impl FnOnce(RequestKey) -> FullInput,
+        input: impl FnOnce(RequestKey) -> NodeInput,
     ) {
         if !self.reaches_masters(host) {
             let serial = self.hosts[host].executor.serial;

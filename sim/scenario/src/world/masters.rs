@@ -3,10 +3,10 @@
 use super::{Cluster, Timer};
 use crate::master::LoneMaster;
 use quorate_core::{
-    FullInput, FullOutput, Input, Output,
-    agent::{AgentInput, FullAgentInput},
+    Input, NodeInput, NodeOutput, Output,
+    agent::{AgentInput, ExecutorInput},
     limits::TURN_INPUTS,
-    trace::TraceEvent,
+    trace::ClusterEvent,
     types::{CallKey, RequestKey},
 };
 use quorate_proto::{
@@ -39,44 +39,48 @@ impl Cluster {
         }
     }
 
-    fn on_master_output(&mut self, output: FullOutput) {
-        use FullOutput::Released;
+    fn on_master_output(&mut self, output: NodeOutput) {
+        use NodeOutput::Released;
 
         match output {
             Released(Output::Reply { key, reply }) => self.on_reply(key, (*reply).into()),
-            FullOutput::Reply { key, reply, tail, .. } => {
+            NodeOutput::Reply { key, reply, tail, .. } => {
                 self.on_reply(key, v2::FullReply::new(*reply, *tail));
             }
             Released(Output::Call { key, address, call }) => {
                 self.call_executor(key, &address, AgentInput::Call { key, call }.into());
             }
-            FullOutput::PreDispatch { key, address, request, .. } => {
-                self.call_executor(key, &address, FullAgentInput::PreDispatch { key, request });
+            NodeOutput::PreDispatch { key, address, request, .. } => {
+                self.call_executor(key, &address, ExecutorInput::PreDispatch { key, request });
             }
             Released(Output::SaveSnapshot(snapshot)) => {
                 self.to_master.push(Input::SnapshotSaved { at: snapshot.at }.into());
             }
             Released(Output::Changed { jobs, .. }) => self.touched.extend(jobs),
-            Released(Output::Trace(TraceEvent::TaskPreempted { task, by })) => {
-                self.note_preemption(&task, &by);
-            }
-            Released(Output::Trace(_) | Output::Members(_) | Output::DropState(_)) | FullOutput::Event(_) => {
-            }
+            Released(Output::Trace(event)) => self.on_event(&event.into()),
+            NodeOutput::Event(event) => self.on_event(&event),
+            Released(Output::Members(_) | Output::DropState(_)) => {}
             Released(Output::Stop(reason)) => unreachable!("a master without a disk has stopped: {reason}"),
             _ => unreachable!("a master without peers sends and receives nothing"),
+        }
+    }
+
+    fn on_event(&mut self, event: &ClusterEvent) {
+        if let ClusterEvent::TaskPreempted { task, by } = event {
+            self.note_preemption(task, by);
         }
     }
 
     fn on_reply(&mut self, key: RequestKey, reply: v2::FullReply) {
         match self.asked.remove(&key) {
             Some((host, key)) => {
-                self.tell_agent(host, FullAgentInput::Reply { key, reply: Some(Box::new(reply)) });
+                self.tell_agent(host, ExecutorInput::Reply { key, reply: Some(Box::new(reply)) });
             }
             None => self.reply = Some((key, reply)),
         }
     }
 
-    fn call_executor(&mut self, key: CallKey, address: &str, input: FullAgentInput) {
+    fn call_executor(&mut self, key: CallKey, address: &str, input: ExecutorInput) {
         let answers =
             |host: &&usize| self.reaches_masters(**host) && self.hosts[**host].executor.agent.is_some();
 
@@ -134,7 +138,7 @@ impl Cluster {
 
     pub(super) fn ask_added(&mut self, mut request: v2::AddedRequest) -> Result<v2::FullReply, pb::Refusal> {
         let session = self.identify(request.id_field_mut())?;
-        self.answer(session, |key| FullInput::Request(key, None, Box::new(request)))
+        self.answer(session, |key| NodeInput::Request(key, None, Box::new(request)))
     }
 
     /// Gives a change its id, in a session of its own as the command line does. Returns the session.
@@ -150,7 +154,7 @@ impl Cluster {
     fn answer(
         &mut self,
         session: Option<u64>,
-        input: impl FnOnce(RequestKey) -> FullInput,
+        input: impl FnOnce(RequestKey) -> NodeInput,
     ) -> Result<v2::FullReply, pb::Refusal> {
         let key = RequestKey(self.next_number());
         if self.has_leader() {

@@ -21,8 +21,8 @@ use crate::{
 use executors::Executor;
 use participants::Participant;
 use quorate_core::{
-    FullInput, Input,
-    agent::{AgentInput, FullAgentInput},
+    Input, NodeInput,
+    agent::{AgentInput, ExecutorInput},
     state::State,
     types::{AttemptId, CallKey, ExecutorId, JobId, Now, RequestKey, Time},
 };
@@ -48,8 +48,8 @@ pub struct Cluster {
     absences: u32,
     /// When the master has last advanced the time of its state.
     last_entry: Time,
-    to_master: Vec<FullInput>,
-    to_agents: VecDeque<(usize, FullAgentInput)>,
+    to_master: Vec<NodeInput>,
+    to_agents: VecDeque<(usize, ExecutorInput)>,
     /// The agents' open requests, by the keys that the master knows.
     asked: BTreeMap<RequestKey, (usize, RequestKey)>,
     /// The last reply that was not for an agent.

@@ -2,7 +2,7 @@
 
 use super::{Cluster, Timer};
 use quorate_core::{
-    agent::worker::{UnitEnd, Worker, WorkerInput, WorkerOutput},
+    agent::worker::{MigrationWorkerOutput, UnitEnd, Worker, WorkerInput, WorkerOutput},
     limits::WORKER_HEARTBEAT_MS,
 };
 use quorate_proto::v1::{self as pb, client_reply::Body as Reply};
@@ -54,9 +54,12 @@ impl Cluster {
         let mut inputs = VecDeque::from([input]);
 
         while let Some((input, worker)) = inputs.pop_front().zip(self.workers[at].worker.as_mut()) {
-            worker.step(self.now.time, input);
+            worker.process(self.now.time, input.into());
 
-            for output in Vec::from_iter(std::iter::from_fn(|| worker.poll_output())) {
+            for output in Vec::from_iter(std::iter::from_fn(|| worker.next_output())) {
+                let MigrationWorkerOutput::Released(output) = output else {
+                    unreachable!("a worker that takes no orders has no other outputs");
+                };
                 inputs.extend(self.on_worker_output(at, output));
             }
         }

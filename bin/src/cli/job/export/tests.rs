@@ -5,7 +5,7 @@ use pb::{change_registry_request::Change, client_reply::Body as Reply};
 use proptest::{collection::vec, option, prelude::*, sample::select};
 use quorate_core::{
     calendar::Calendar,
-    command::{AddedCommand, Command, FullCommand, FullProposal, RequestId},
+    command::{LogCommand, LogProposal, RequestId},
     contract::LeaseTimes,
     level::SHIPPED_LEVEL,
     state::{ApplyContext, State},
@@ -34,7 +34,7 @@ struct Cluster {
 impl Cluster {
     fn new() -> Self {
         let mut cluster = Self { state: State::default(), last_request: pb::RequestId::default() };
-        cluster.commit(None, Command::SetLevel { level: SHIPPED_LEVEL }.into()).unwrap();
+        cluster.commit(None, LogCommand::SetLevel { level: SHIPPED_LEVEL }).unwrap();
 
         let Some(Reply::OpenSession(opened)) =
             cluster.change(pb::OpenSessionRequest::default().into()).unwrap()
@@ -60,11 +60,12 @@ impl Cluster {
         Some(self.last_request)
     }
 
-    fn commit(&mut self, request: Option<RequestId>, command: FullCommand) -> Outcome {
+    fn commit(&mut self, request: Option<RequestId>, command: LogCommand) -> Outcome {
         let context = ApplyContext { index: self.state.index().next() };
-        let applied = self.state.apply_full(&context, FullProposal::new(ClusterTime(0), 0, request, command));
+        let mut proposal = LogProposal::new(ClusterTime(0), 0, command);
+        proposal.request = request;
 
-        match applied.released.reply.body {
+        match self.state.apply_proposal(&context, proposal).reply.body {
             Some(Reply::Refusal(refusal)) => Err(refusal),
             body => Ok(body),
         }
@@ -73,8 +74,8 @@ impl Cluster {
     /// Makes a change of `quorate.v1`.
     fn change(&mut self, request: pb::client_request::Body) -> Outcome {
         let request = pb::ClientRequest { body: Some(request) };
-        let (request, command) = Command::from_request(&request, &LeaseTimes::default())?.unwrap();
-        self.commit(request, command.into())
+        let (request, command) = LogCommand::from_v1(&request, &LeaseTimes::default())?.unwrap();
+        self.commit(request, command)
     }
 
     fn apply(&mut self, id: &str, definition: JobDefinition) -> Outcome {
@@ -83,8 +84,8 @@ impl Cluster {
             id: id.into(),
             definition: Some(definition)
         });
-        let (request, command) = AddedCommand::from_request(&request.into())?.unwrap();
-        self.commit(request, command.into())
+        let (request, command) = LogCommand::from_v2(&request.into())?.unwrap();
+        self.commit(request, command)
     }
 
     /// Applies the specification that a program of `quorate.v1` reads.

@@ -37,7 +37,7 @@ enum Fault {
 
 fn state_after(writes: &[Write]) -> State {
     let mut state = State::default();
-    state.apply_offline(Command::SetLevel { level: SHIPPED_LEVEL }).unwrap();
+    state.apply_unlogged(LogCommand::SetLevel { level: SHIPPED_LEVEL }).unwrap();
 
     for write in writes {
         let call = match *write {
@@ -54,7 +54,7 @@ fn state_after(writes: &[Write]) -> State {
             Write::Compact | Write::Other => continue,
         };
         let request = Box::new(pb::KeysRequest { call: Some(call) });
-        state.apply_offline(Command::Keys { request, once: false }).unwrap();
+        state.apply_unlogged(LogCommand::Keys { request, once: false }).unwrap();
     }
     state
 }
@@ -313,7 +313,7 @@ fn at_the_same_entry_members_must_have_the_same_roles() {
     let own = files(TERM, &[Write::Other], 1);
     let mut state = own.state.clone();
     let change = Box::new(pb::change_users_request::Change::AddRole("extra".to_owned()));
-    state.apply_offline(Command::Users { change }).unwrap();
+    state.apply_unlogged(LogCommand::Users { change }).unwrap();
 
     let at = |index| Candidate::new(7, LogPosition { index, ..own.last }, Vec::new(), state.clone());
     assert_eq!(at(Index(1)).check_against(&own), Err(Difference::Users));

@@ -81,7 +81,7 @@ impl Master {
 
         let now = Now { time: Time(1), wall_ms: 1 };
         let mut master = Self {
-            node: Node::full(config(), recovered, 1, now, Some(MEMORY.checkpoint_bytes())),
+            node: Node::start(config(), recovered, 1, now, Some(MEMORY.checkpoint_bytes())),
             store: log.snapshots(),
             disk,
             log,
@@ -110,7 +110,8 @@ impl Master {
     /// Carries out the node's outputs but for snapshots and cold work, and checks its state against the model.
     fn drain(&mut self) {
         let mut written = None;
-        while let Some(output) = self.node.poll_output() {
+        while let Some(output) = self.node.next_output() {
+            let Some(output) = output.into_released() else { continue };
             match output {
                 Output::Write(write) => match self.log.write(std::slice::from_ref(&write)) {
                     Ok(()) => {
@@ -132,8 +133,8 @@ impl Master {
             match data.is_empty() {
                 true => self.model.skip(*index),
                 false => {
-                    let proposal = codec::decode_full(data, SHIPPED_LEVEL).unwrap();
-                    let applied = self.model.apply_full(&ApplyContext { index: *index }, proposal).released;
+                    let proposal = codec::decode_proposal(data, SHIPPED_LEVEL).unwrap();
+                    let applied = self.model.apply_proposal(&ApplyContext { index: *index }, proposal);
                     self.model_reply = applied.reply.body.or_else(|| self.model_reply.take());
                 }
             }
@@ -146,7 +147,7 @@ impl Master {
     }
 
     fn step(&mut self, input: Input) {
-        self.node.step(self.now, input);
+        self.node.process(self.now, input.into());
         self.drain();
     }
 

@@ -47,15 +47,15 @@ pub(crate) async fn call_with_tail<C: Call>(
     cluster: &Client,
     request: C,
 ) -> Result<(C::Reply, v2::ReplyTail), ClientError> {
-    parts::<C>(cluster.call_full(pb::ClientRequest { body: Some(request.into()) }).await?)
+    parts::<C>(cluster.call_with_tail(pb::ClientRequest { body: Some(request.into()) }).await?)
 }
 
 /// Makes a request of `quorate.v2`, which is answered as its counterpart `C` of `quorate.v1` is, and with a tail.
-pub(crate) async fn call_added<C: Call>(
+pub(crate) async fn call_v2<C: Call>(
     cluster: &Client,
     request: v2::AddedRequest,
 ) -> Result<(C::Reply, v2::ReplyTail), ClientError> {
-    parts::<C>(cluster.call_full(request).await?)
+    parts::<C>(cluster.call_with_tail(request).await?)
 }
 
 fn parts<C: Call>(reply: v2::FullReply) -> Result<(C::Reply, v2::ReplyTail), ClientError> {
@@ -334,7 +334,7 @@ impl MasterLink for Masters {
     }
 
     async fn request_added(&self, request: v2::AddedRequest, timeout: Duration) -> Option<v2::FullReply> {
-        self.client.request_full(request.into(), timeout).await
+        self.client.request_with_tail(request.into(), timeout).await
     }
 
     fn names(&self) -> String {

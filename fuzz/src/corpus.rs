@@ -37,7 +37,7 @@ pub fn all() -> Vec<(&'static str, Vec<Seed>)> {
     vec![
         ("cluster", [cluster(), stories::of_cluster()].concat()),
         ("command", [commands(), stories::of_command()].concat()),
-        ("peer_message", [messages(), added_messages()].concat()),
+        ("peer_message", [messages(), v2_messages()].concat()),
         ("snapshot", snapshots()),
         ("tape", tapes()),
         ("wal", logs()),
@@ -459,7 +459,7 @@ fn messages() -> Vec<Seed> {
 }
 
 /// A forwarded request of `quorate.v2` and a reply with a tail, for each kind of master.
-fn added_messages() -> Vec<Seed> {
+fn v2_messages() -> Vec<Seed> {
     let mut definition = v2::JobDefinition::joined(specification(1), None);
     let mut absent = v2::Selector::default();
     absent.label = "spot".to_owned();

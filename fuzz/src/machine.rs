@@ -18,7 +18,7 @@ use quorate_core::{
 };
 use quorate_proto::{
     v1 as pb,
-    v2::{self, added_request::Body as Added},
+    v2::{self, added_request::Body as BodyV2},
 };
 use std::sync::{Arc, LazyLock};
 
@@ -152,10 +152,10 @@ impl Machine {
             _ => {
                 let (request, caller) = requests::next(choices, &self.state, self.time.0);
                 match request {
-                    AnyRequest::Released(request) => {
+                    AnyRequest::V1(request) => {
                         self.ask(request.body.expect("a chosen request has a body"), caller);
                     }
-                    AnyRequest::Added(request) => self.ask_added(*request, caller),
+                    AnyRequest::V2(request) => self.ask_v2(*request, caller),
                 }
             }
         }
@@ -183,7 +183,7 @@ impl Machine {
     }
 
     /// Like [`ask`](Self::ask), for a request of `quorate.v2`.
-    fn ask_added(&mut self, mut request: v2::AddedRequest, caller: Option<Arc<pb::Caller>>) {
+    fn ask_v2(&mut self, mut request: v2::AddedRequest, caller: Option<Arc<pb::Caller>>) {
         if let Some(id) = request.id_field_mut() {
             *id = Some(pb::RequestId { session: self.session.0, sequence: 1, lowest_open: 1 });
         }
@@ -196,7 +196,7 @@ impl Machine {
         }
 
         match &request.body {
-            Some(Added::Heartbeat(beat)) => {
+            Some(BodyV2::Heartbeat(beat)) => {
                 let pb::HeartbeatRequest { executor, incarnation, .. } =
                     beat.released.clone().unwrap_or_default();
                 let executor = ExecutorId(executor);
@@ -207,11 +207,11 @@ impl Machine {
                     self.propose(LogCommand::ReportImages { executor, reports: beat.images.clone() }, None);
                 }
             }
-            Some(Added::WorkerHeartbeat(beat)) => {
+            Some(BodyV2::WorkerHeartbeat(beat)) => {
                 self.heard = beat.clone();
                 self.ask(beat.released.clone().unwrap_or_default().into(), None);
             }
-            Some(Added::ParticipantHeartbeat(beat)) => {
+            Some(BodyV2::ParticipantHeartbeat(beat)) => {
                 let proxies = Timestamp::at_ms(self.time.0).0;
                 self.propose(LogCommand::PublishTicks { proxies, writers: beat.tick }, None);
             }

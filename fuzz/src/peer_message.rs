@@ -66,35 +66,35 @@ fn masters() -> &'static [Node; 3] {
 
 /// A message of either package.
 enum Message {
-    Released(Box<pb::Envelope>),
-    Added(Box<v2::Envelope>),
+    V1(Box<pb::Envelope>),
+    V2(Box<v2::Envelope>),
 }
 
 impl Message {
     fn head(&mut self) -> &mut pb::Envelope {
         match self {
-            Self::Released(envelope) => envelope,
-            Self::Added(envelope) => envelope.head.get_or_insert_default(),
+            Self::V1(envelope) => envelope,
+            Self::V2(envelope) => envelope.head.get_or_insert_default(),
         }
     }
 
     fn input(&self) -> NodeInput {
         match self {
-            Self::Released(envelope) => Input::Peer(envelope.clone()).into(),
-            Self::Added(envelope) => NodeInput::Peer(envelope.clone()),
+            Self::V1(envelope) => Input::Peer(envelope.clone()).into(),
+            Self::V2(envelope) => NodeInput::Peer(envelope.clone()),
         }
     }
 }
 
 fn messages(bytes: &[u8]) -> Vec<Message> {
     let mut found = Vec::new();
-    found.extend(pb::Envelope::decode(bytes).map(Box::new).map(Message::Released));
-    found.extend(v2::Envelope::decode(bytes).map(Box::new).map(Message::Added));
+    found.extend(pb::Envelope::decode(bytes).map(Box::new).map(Message::V1));
+    found.extend(v2::Envelope::decode(bytes).map(Box::new).map(Message::V2));
 
     // That of `quorate.v1` has the same bytes.
     if let Ok(batch) = v2::PeerBatch::decode(bytes) {
-        found.extend(batch.envelopes.into_iter().map(Box::new).map(Message::Released));
-        found.extend(batch.added.into_iter().map(Box::new).map(Message::Added));
+        found.extend(batch.envelopes.into_iter().map(Box::new).map(Message::V1));
+        found.extend(batch.added.into_iter().map(Box::new).map(Message::V2));
     }
     found.truncate(MESSAGES);
     found

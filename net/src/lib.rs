@@ -39,6 +39,7 @@ pub mod storage;
 #[cfg(feature = "fuzzing")]
 #[doc(hidden)]
 pub mod fuzzing;
+mod released;
 mod released_paths;
 
 pub use released_paths::*;

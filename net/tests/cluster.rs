@@ -532,10 +532,10 @@ async fn a_job_with_a_tail_is_applied_and_read_through_a_follower() {
     .await;
 
     let mut apply = apply_with_a_tail();
-    client.call_full(v2::AddedRequest::from(apply.clone())).await.unwrap();
+    client.call_with_tail(v2::AddedRequest::from(apply.clone())).await.unwrap();
 
     let get = pb::GetJobRequest { id: "web".into(), ..Default::default() };
-    let read = client.call_full(pb::ClientRequest { body: Some(get.clone().into()) }).await;
+    let read = client.call_with_tail(pb::ClientRequest { body: Some(get.clone().into()) }).await;
     let (reply, tail) = read.unwrap().into_parts();
     let Some(pb::client_reply::Body::Job(status)) = reply.body else { panic!("{reply:?}") };
     let definition = v2::Job::new(status, &tail).definition.unwrap();
@@ -548,7 +548,7 @@ async fn a_job_with_a_tail_is_applied_and_read_through_a_follower() {
     by_id.id = "web".into();
     apply.definition = jobs.get(by_id).await.unwrap().into_inner().definition;
     assert_eq!(apply.definition, Some(definition));
-    let again = client.call_full(v2::AddedRequest::from(apply)).await.unwrap().into_parts().0;
+    let again = client.call_with_tail(v2::AddedRequest::from(apply)).await.unwrap().into_parts().0;
     let Some(pb::client_reply::Body::JobChange(change)) = again.body else { panic!("{again:?}") };
     assert_eq!(v2::JobChange::from(change).effect(), v2::JobEffect::Unspecified);
 

@@ -140,7 +140,7 @@ async fn a_change_reaches_an_older_master_once_and_with_its_request_id() {
     let port = ReservedPort::new().unwrap();
     let (master, client) = Master::start(&port).await;
 
-    let reply = client.call_full(apply_service(2)).await.unwrap();
+    let reply = client.call_with_tail(apply_service(2)).await.unwrap();
     assert_eq!(reply.tail, None);
     assert!(matches!(reply.released.unwrap().body, Some(Reply::JobChange(_))));
 
@@ -156,7 +156,7 @@ async fn what_an_older_master_cannot_be_told_is_refused_with_the_level_that_it_n
     let (master, client) = Master::start(&port).await;
 
     for request in [apply_service(0), v2::SkipRequest::default().into()] {
-        let error = client.call_full(request).await.unwrap_err();
+        let error = client.call_with_tail(request).await.unwrap_err();
         let ClientError::Refused { code, message } = error else { panic!("{error:?}") };
         assert_eq!(code, pb::RefusalCode::Invalid);
         assert!(message.contains("needs feature level 10"), "{message}");
@@ -168,7 +168,7 @@ async fn what_an_older_master_cannot_be_told_is_refused_with_the_level_that_it_n
 async fn heartbeats_fall_back_without_a_loss_and_return_after_an_upgrade() {
     let port = ReservedPort::new().unwrap();
     let (master, client) = Master::start(&port).await;
-    let beat = || client.request_full(heartbeat().into(), PATIENCE);
+    let beat = || client.request_with_tail(heartbeat().into(), PATIENCE);
 
     for _ in 0..3 {
         assert!(matches!(beat().await.unwrap().released.unwrap().body, Some(Reply::Heartbeat(_))));

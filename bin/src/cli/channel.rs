@@ -36,7 +36,7 @@ impl ChannelCommand {
         let mut request = message!(v2::ListChannelsRequest { collection: collection.unwrap_or_default() });
         let mut channels = Vec::new();
         loop {
-            let reply = cluster.call_added(request.clone()).await?;
+            let reply = cluster.call_v2(request.clone()).await?;
             channels.extend(reply.channels);
             match channels.last().and_then(|last| last.ownership) {
                 Some(last) if reply.more => request.after = last.collection,

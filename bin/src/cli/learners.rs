@@ -17,8 +17,9 @@ const CONNECT: Duration = Duration::from_secs(2);
 pub(super) async fn wait(shared: &Shared, ids: &[u64]) -> Result<(), Failure> {
     let cluster = shared.cluster()?;
     let deadline = Instant::now() + shared.timeout;
-    let listed =
-        cluster.call_full(pb::ClientRequest { body: Some(pb::ListMembersRequest::default().into()) }).await?;
+    let listed = cluster
+        .call_with_tail(pb::ClientRequest { body: Some(pb::ListMembersRequest::default().into()) })
+        .await?;
     let committed = listed.into_parts().0.index;
 
     for pb::Member { id, client_address, .. } in

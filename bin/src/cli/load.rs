@@ -47,7 +47,7 @@ impl LoadArgs {
     pub(super) async fn run(self, cluster: &Client, format: Format) -> Result<(), Failure> {
         let Self { name, replicas, tenant, wait } = self;
         cluster
-            .call_added(message!(v2::LoadRequest {
+            .call_v2(message!(v2::LoadRequest {
                 collection: name.clone(),
                 replicas: replicas,
                 tenant: tenant
@@ -57,7 +57,7 @@ impl LoadArgs {
         let began = Instant::now();
         let describe = message!(v2::DescribePartitionRequest { collection: name.clone() });
         let (description, progress) = loop {
-            let description = cluster.call_added(describe.clone()).await?;
+            let description = cluster.call_v2(describe.clone()).await?;
             let v2::Statistics { served, flushed, .. } = description.statistics.unwrap_or_default();
             let progress = format!("query nodes serve {served} of its {flushed} flushed segments");
 
@@ -87,7 +87,7 @@ impl StatisticsArgs {
         let mut last = None;
 
         loop {
-            let description = cluster.call_added(request.clone()).await?;
+            let description = cluster.call_v2(request.clone()).await?;
             if last.as_ref() != Some(&description) {
                 match format == Format::Json {
                     true => output::json(&catalog::description(&description))?,
@@ -117,7 +117,7 @@ fn sums(description: &v2::Description) -> String {
 }
 
 pub(super) async fn release(cluster: &Client, name: String, format: Format) -> Result<(), Failure> {
-    cluster.call_added(message!(v2::ReleaseRequest { collection: name.clone() })).await?;
+    cluster.call_v2(message!(v2::ReleaseRequest { collection: name.clone() })).await?;
 
     if format == Format::Json {
         return output::json(&json!({ "name": name, "replicas": 0 }));

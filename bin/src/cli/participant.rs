@@ -191,7 +191,7 @@ async fn show_ticks(cluster: &Client, format: Format) -> Result<(), Failure> {
 
 /// What a leader of feature level 10 knows beyond the feeds. `None`: it is older.
 async fn status(cluster: &Client) -> Result<Option<v2::TickStatus>, Failure> {
-    match cluster.call_added(v2::GetTicksRequest::default()).await {
+    match cluster.call_v2(v2::GetTicksRequest::default()).await {
         Err(ClientError::Refused { code: pb::RefusalCode::Invalid, .. }) => Ok(None),
         answer => Ok(Some(answer?)),
     }
@@ -226,10 +226,10 @@ async fn configure(
         reservation_ms: ms("reservation", reservation)?
     });
     if settings != v2::TickSettings::default() {
-        cluster.call_added(message!(v2::ConfigureTicksRequest { settings: Some(settings) })).await?;
+        cluster.call_v2(message!(v2::ConfigureTicksRequest { settings: Some(settings) })).await?;
     }
 
-    let status = cluster.call_added(v2::GetTicksRequest::default()).await?;
+    let status = cluster.call_v2(v2::GetTicksRequest::default()).await?;
     let v2::TickSettings { interval_ms, reservation_ms, .. } = status.settings.unwrap_or_default();
     if format == Format::Json {
         return output::json(&json!({ "interval_ms": interval_ms, "reservation_ms": reservation_ms }));

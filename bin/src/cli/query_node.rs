@@ -54,7 +54,7 @@ impl QueryNodeCommand {
 
         match self {
             Self::List => {
-                let list = cluster.call_added(v2::ListQueryNodesRequest::default()).await?;
+                let list = cluster.call_v2(v2::ListQueryNodesRequest::default()).await?;
                 if json {
                     let nodes: Value = list.nodes.iter().map(to_json).collect();
                     return output::json(&json!({ "nodes": nodes, "lacking": list.lacking }));
@@ -68,7 +68,7 @@ impl QueryNodeCommand {
 }
 
 async fn drain(cluster: &Client, id: u64, undo: bool, json: bool) -> Result<(), Failure> {
-    cluster.call_added(message!(v2::DrainQueryNodeRequest { participant: id, undo: undo })).await?;
+    cluster.call_v2(message!(v2::DrainQueryNodeRequest { participant: id, undo: undo })).await?;
     if json {
         return output::json(&json!({ "id": id, "draining": !undo }));
     }

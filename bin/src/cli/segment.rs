@@ -80,7 +80,7 @@ impl SegmentCommand {
             }
             Self::Show { id } => show(&cluster, id, shared.output).await,
             Self::Delete { id } => {
-                cluster.call_added(message!(v2::DeleteSegmentRequest { id: id })).await?;
+                cluster.call_v2(message!(v2::DeleteSegmentRequest { id: id })).await?;
                 if shared.output == Format::Json {
                     return output::json(&json!({ "id": id, "deleted": true }));
                 }
@@ -91,9 +91,7 @@ impl SegmentCommand {
             Self::Garbage => garbage(&cluster, shared.output).await,
             Self::Forget { ids } => {
                 for some in ids.chunks(PAGE as usize) {
-                    cluster
-                        .call_added(message!(v2::ForgetGarbageRequest { segments: some.to_vec() }))
-                        .await?;
+                    cluster.call_v2(message!(v2::ForgetGarbageRequest { segments: some.to_vec() })).await?;
                 }
                 if shared.output == Format::Json {
                     return output::json(&json!({ "forgotten": ids }));
@@ -182,7 +180,7 @@ async fn statistics(cluster: &Client, name: String, format: Format) -> Result<()
 }
 
 async fn show(cluster: &Client, id: u64, format: Format) -> Result<(), Failure> {
-    let found = cluster.call_added(message!(v2::GetSegmentRequest { id: id })).await?;
+    let found = cluster.call_v2(message!(v2::GetSegmentRequest { id: id })).await?;
     if format == Format::Json {
         return output::json(&catalog::whole_segment(&found));
     }
@@ -215,7 +213,7 @@ async fn garbage(cluster: &Client, format: Format) -> Result<(), Failure> {
     let mut request = message!(v2::ListGarbageRequest { limit: PAGE });
     let mut all = Vec::new();
     loop {
-        let reply = cluster.call_added(request).await?;
+        let reply = cluster.call_v2(request).await?;
         all.extend(reply.garbage);
         match all.last() {
             Some(last) if reply.more => request.after = last.segment,

@@ -28,7 +28,7 @@ pub(crate) enum DiskWork {
 /// What a master asks of an executor.
 #[derive(Clone, Debug)]
 pub(crate) enum Call {
-    Released(Box<pb::ExecutorCall>),
+    V1(Box<pb::ExecutorCall>),
     /// Hands over an attempt with a tail.
     PreDispatch(Box<v2::PreDispatchRequest>),
 }
@@ -39,7 +39,7 @@ pub(crate) enum Event {
     /// From a master to a master.
     Peer { from: usize, to: usize, bytes: Bytes },
     /// The same in `quorate.v2`.
-    AddedPeer { from: usize, to: usize, bytes: Bytes },
+    PeerV2 { from: usize, to: usize, bytes: Bytes },
     /// Between a master and its disk.
     Disk { master: usize, run: u64, work: Box<DiskWork> },
     /// From an executor to any master.
@@ -56,7 +56,7 @@ impl Event {
     /// A copy, if the network may repeat it.
     pub(crate) fn copy(&self) -> Option<Self> {
         match self {
-            Self::Peer { .. } | Self::AddedPeer { .. } | Self::Ask { .. } | Self::Call { .. } => {
+            Self::Peer { .. } | Self::PeerV2 { .. } | Self::Ask { .. } | Self::Call { .. } => {
                 Some(self.clone())
             }
             Self::Disk { .. } | Self::Answer { .. } | Self::Called { .. } => None,
@@ -74,7 +74,7 @@ impl World {
                     self.step_master(to, Input::Peer(Box::new(envelope)));
                 }
             }
-            Event::AddedPeer { from, to, bytes } => {
+            Event::PeerV2 { from, to, bytes } => {
                 if !self.cuts.links[from][to] {
                     let envelope = v2::Envelope::decode(bytes).expect("a node sends what it can read");
                     self.step_master(to, NodeInput::Peer(Box::new(envelope)));
@@ -117,7 +117,7 @@ impl World {
     /// The event is lost. A disk loses nothing while its process runs.
     pub(crate) fn lose(&mut self, event: Event) {
         match event {
-            Event::Peer { .. } | Event::AddedPeer { .. } => {}
+            Event::Peer { .. } | Event::PeerV2 { .. } => {}
             Event::Disk { .. } => self.deliver(event, None),
             Event::Ask { executor, run, key, .. } | Event::Answer { executor, run, key, .. } => {
                 self.answer_executor(executor, run, key, None);

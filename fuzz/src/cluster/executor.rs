@@ -190,7 +190,7 @@ impl World {
         match output {
             ExecutorOutput::Released(output) => self.obey_released(index, output),
             ExecutorOutput::Request { key, request, timeout, .. } => {
-                self.executor_asks(index, key, AnyRequest::Added(request), timeout);
+                self.executor_asks(index, key, AnyRequest::V2(request), timeout);
             }
             ExecutorOutput::Start { attempt, specification, deadline, .. } => {
                 self.start_attempt(index, attempt, &specification, deadline);
@@ -217,7 +217,7 @@ impl World {
         let run = executor.run;
         match output {
             AgentOutput::Request { key, request, timeout } => {
-                self.executor_asks(index, key, AnyRequest::Released(request), timeout);
+                self.executor_asks(index, key, AnyRequest::V1(request), timeout);
             }
             AgentOutput::CallReply { key, reply } => {
                 if let Some((master, run, key)) = executor.calls.remove(&key) {
@@ -332,7 +332,7 @@ impl World {
         executor.calls.insert(key, from);
 
         match call {
-            Call::Released(call) => self.step_executor(index, AgentInput::Call { key, call }),
+            Call::V1(call) => self.step_executor(index, AgentInput::Call { key, call }),
             Call::PreDispatch(request) => {
                 self.step_executor(index, ExecutorInput::PreDispatch { key, request });
             }
@@ -403,7 +403,7 @@ impl World {
         let length = choices.pick(128);
         let bytes = choices.take(length);
         if kind == 0 {
-            let released = pb::ExecutorCall::decode(bytes).map(Box::new).map(Call::Released);
+            let released = pb::ExecutorCall::decode(bytes).map(Box::new).map(Call::V1);
             let added = v2::PreDispatchRequest::decode(bytes).map(Box::new).map(Call::PreDispatch);
             for call in [released, added].into_iter().flatten() {
                 self.call(index, (0, 0, CallKey(0)), call);

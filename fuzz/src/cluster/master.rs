@@ -193,7 +193,7 @@ impl World {
             NodeOutput::Released(output) => self.carry_out_released(index, output),
             NodeOutput::Send { to, envelope, .. } => {
                 if let Some(to) = self.receiver(index, to, &envelope) {
-                    self.events.push_back(Event::AddedPeer {
+                    self.events.push_back(Event::PeerV2 {
                         from: index,
                         to,
                         bytes: envelope.encode_to_vec().into(),
@@ -243,7 +243,7 @@ impl World {
                 return;
             }
             Output::Call { key, address, call } => {
-                Event::Call { master: index, run, key, address, call: Call::Released(call) }
+                Event::Call { master: index, run, key, address, call: Call::V1(call) }
             }
             Output::Stop(reason) => {
                 let expected = self.masters[index].must_stop || self.hostile || self.oracle.members_change;

@@ -9,7 +9,7 @@ use prost::Message as _;
 use quorate_core::{Input, NodeInput, types::RequestKey};
 use quorate_proto::{
     v1::{self as pb, client_reply::Body as Reply, client_request::Body as Request},
-    v2::{self, added_request::Body as Added},
+    v2::{self, added_request::Body as BodyV2},
 };
 use std::sync::Arc;
 
@@ -67,11 +67,9 @@ impl World {
             let key = RequestKey(self.next_serial());
             self.askers.insert((master, key), asker);
             let input = match (request, caller) {
-                (AnyRequest::Released(request), Some(caller)) => {
-                    Input::RequestAs { key, caller, request }.into()
-                }
-                (AnyRequest::Released(request), None) => Input::Request { key, request }.into(),
-                (AnyRequest::Added(request), caller) => NodeInput::Request(key, caller, request),
+                (AnyRequest::V1(request), Some(caller)) => Input::RequestAs { key, caller, request }.into(),
+                (AnyRequest::V1(request), None) => Input::Request { key, request }.into(),
+                (AnyRequest::V2(request), caller) => NodeInput::Request(key, caller, request),
             };
             self.step_master(master, input);
         }
@@ -172,7 +170,7 @@ impl World {
         mut request: AnyRequest,
         caller: Option<Arc<pb::Caller>>,
     ) {
-        let fresh = matches!(request.released(), Some(Request::Get(get)) if !get.stale);
+        let fresh = matches!(request.v1_body(), Some(Request::Get(get)) if !get.stale);
         let id = request.id_field_mut().and_then(|id| *id).map(|id| (id.session, id.sequence));
         let asker = Asker::Client { id, fresh, least: self.oracle.told_revision };
         self.request(master, request, asker, caller);
@@ -245,25 +243,25 @@ impl World {
 
 fn speaks_for_executor(request: &AnyRequest) -> bool {
     match request {
-        AnyRequest::Released(it) => {
+        AnyRequest::V1(it) => {
             matches!(it.body, Some(Request::Heartbeat(_) | Request::DeregisterExecutor(_)))
         }
-        AnyRequest::Added(it) => matches!(it.body, Some(Added::Heartbeat(_))),
+        AnyRequest::V2(it) => matches!(it.body, Some(BodyV2::Heartbeat(_))),
     }
 }
 
 /// The environment of the job that a request submits or applies.
 fn environment_of(request: &mut AnyRequest) -> Option<&mut Vec<pb::Pair>> {
     match request {
-        AnyRequest::Released(request) => match request.body.as_mut()? {
+        AnyRequest::V1(request) => match request.body.as_mut()? {
             Request::SubmitJob(pb::SubmitJobRequest { specification, .. })
             | Request::ApplyJob(pb::ApplyJobRequest { specification, .. }) => {
                 Some(&mut specification.as_mut()?.environment)
             }
             _ => None,
         },
-        AnyRequest::Added(request) => {
-            let Added::ApplyJob(apply) = request.body.as_mut()? else { return None };
+        AnyRequest::V2(request) => {
+            let BodyV2::ApplyJob(apply) = request.body.as_mut()? else { return None };
             Some(&mut apply.definition.as_mut()?.environment)
         }
     }

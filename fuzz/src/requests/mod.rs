@@ -2,11 +2,12 @@
 //!
 //! A request takes four bytes: its kind, two for its [`Variant`], and one for its caller and for whether a byte of it is damaged.
 
-mod added;
 mod catalog;
 mod cluster;
+mod definitions;
 mod jobs;
 mod keys;
+mod orders;
 mod places;
 mod sources;
 mod upkeep;
@@ -22,8 +23,14 @@ use std::sync::Arc;
 
 /// The name that seeds use for a kind of request, and how it is made.
 type Kind = (&'static str, fn(&State, &mut Variant) -> Request);
+/// The same for a request of `quorate.v2`.
+type KindV2 = (&'static str, fn(&State, &mut Variant) -> v2::AddedRequest);
 
+// A byte of an input chooses a kind by its place in these lists, so the corpus depends on their order.
 const FEATURES: [&[Kind]; 5] = [cluster::KINDS, keys::KINDS, jobs::KINDS, catalog::KINDS, sources::KINDS];
+const FEATURES_V2: [&[KindV2]; 5] =
+    [definitions::KINDS, orders::KINDS, definitions::CONTAINER_KINDS, places::KINDS, upkeep::KINDS];
+
 const USERS: [&str; 2] = [ROOT, "ann"];
 /// From this value of a request's last byte on, two more bytes say which of its bytes is overwritten, and with what.
 const DAMAGED: u8 = 0xE0;
@@ -31,30 +38,30 @@ const DAMAGED: u8 = 0xE0;
 /// A request of either package.
 #[derive(Clone, Debug)]
 pub(crate) enum AnyRequest {
-    Released(Box<pb::ClientRequest>),
-    Added(Box<v2::AddedRequest>),
+    V1(Box<pb::ClientRequest>),
+    V2(Box<v2::AddedRequest>),
 }
 
 impl From<Request> for AnyRequest {
     fn from(body: Request) -> Self {
-        Self::Released(Box::new(pb::ClientRequest { body: Some(body) }))
+        Self::V1(Box::new(pb::ClientRequest { body: Some(body) }))
     }
 }
 
 impl AnyRequest {
     /// Its body, if it is of `quorate.v1`.
-    pub(crate) fn released(&self) -> Option<&Request> {
+    pub(crate) fn v1_body(&self) -> Option<&Request> {
         match self {
-            Self::Released(request) => request.body.as_ref(),
-            Self::Added(_) => None,
+            Self::V1(request) => request.body.as_ref(),
+            Self::V2(_) => None,
         }
     }
 
     /// The field `request_id` of a change.
     pub(crate) fn id_field_mut(&mut self) -> Option<&mut Option<pb::RequestId>> {
         match self {
-            Self::Released(request) => request.body.as_mut()?.id_field_mut(),
-            Self::Added(request) => request.id_field_mut(),
+            Self::V1(request) => request.body.as_mut()?.id_field_mut(),
+            Self::V2(request) => request.id_field_mut(),
         }
     }
 }
@@ -103,13 +110,13 @@ fn kinds() -> impl Iterator<Item = &'static Kind> {
     FEATURES.into_iter().flatten()
 }
 
-fn added_kinds() -> impl Iterator<Item = &'static added::Kind> {
-    added::KINDS.iter().chain(places::KINDS).chain(upkeep::KINDS)
+fn v2_kinds() -> impl Iterator<Item = &'static KindV2> {
+    FEATURES_V2.into_iter().flatten()
 }
 
 /// The byte that chooses the request of this name.
 pub(crate) fn byte_of(name: &str) -> u8 {
-    let mut names = kinds().map(|(name, _)| name).chain(added_kinds().map(|(name, _)| name));
+    let mut names = kinds().map(|(name, _)| name).chain(v2_kinds().map(|(name, _)| name));
     let place = names.position(|known| *known == name).and_then(|place| place.try_into().ok());
     place.unwrap_or_else(|| panic!("there is no request {name}"))
 }
@@ -126,15 +133,15 @@ pub(crate) fn next(
     state: &State,
     wall_ms: u64,
 ) -> (AnyRequest, Option<Arc<pb::Caller>>) {
-    let released = kinds().count();
-    let place = choices.pick(released + added_kinds().count());
+    let v1_count = kinds().count();
+    let place = choices.pick(v1_count + v2_kinds().count());
     let variant = &mut Variant::next(choices);
 
     let request = match kinds().nth(place) {
         Some((_, make)) => catalog::dated(make(state, variant), wall_ms).into(),
         None => {
-            let (_, make) = added_kinds().nth(place - released).expect("the place was picked among them");
-            AnyRequest::Added(Box::new(make(state, variant)))
+            let (_, make) = v2_kinds().nth(place - v1_count).expect("the place was picked among them");
+            AnyRequest::V2(Box::new(make(state, variant)))
         }
     };
 
@@ -148,10 +155,10 @@ pub(crate) fn next(
 /// The request with one other byte, if that still decodes.
 fn damaged(request: AnyRequest, choices: &mut Choices<'_>) -> AnyRequest {
     let changed = match &request {
-        AnyRequest::Released(request) => {
+        AnyRequest::V1(request) => {
             with_other_byte(&**request, choices).and_then(|it| it.body).map(Into::into)
         }
-        AnyRequest::Added(request) => with_other_byte(request, choices).map(AnyRequest::Added),
+        AnyRequest::V2(request) => with_other_byte(request, choices).map(AnyRequest::V2),
     };
     changed.unwrap_or(request)
 }

@@ -1,12 +1,12 @@
 //! The requests of `quorate.v2` about channels, and about the places of segments.
 
-use super::{Variant, added::Kind, read};
+use super::{KindV2, Variant, read};
 use pb::{ParticipantRole as Role, SegmentState, client_reply::Body as Reply};
 use quorate_core::state::State;
-use quorate_proto::{calls::AddedCall, message, v1 as pb, v2};
+use quorate_proto::{calls::CallV2, message, v1 as pb, v2};
 
 #[rustfmt::skip]
-pub(super) const KINDS: &[Kind] = &[
+pub(super) const KINDS: &[KindV2] = &[
     ("join", |_, it| join(it).into()),
     ("participant-heartbeat", |state, it| {
         let participant = it.of(state.participants()).map_or(1, |participant| participant.id);
@@ -41,7 +41,7 @@ pub(super) const KINDS: &[Kind] = &[
 ];
 
 /// What a state answers to a read of `quorate.v2`.
-fn answer<C: AddedCall>(state: &State, request: C) -> Option<C::Reply> {
+fn answer<C: CallV2>(state: &State, request: C) -> Option<C::Reply> {
     let (reply, tail) = state.query_v2(&request.into());
     C::reply(v2::FullReply::new(reply, tail))
 }

@@ -1,9 +1,9 @@
 //! The requests of `quorate.v2` about backups, logouts, batches of puts and the versions of jobs.
 
-use super::{USERS, added::Kind};
+use super::{KindV2, USERS};
 use quorate_proto::{message, v2};
 
-pub(super) const KINDS: &[Kind] = &[
+pub(super) const KINDS: &[KindV2] = &[
     ("note-backup", |_, _| v2::NoteBackupRequest::default().into()),
     ("end-login", |_, it| {
         message!(v2::EndLoginRequest { user: it.among(USERS).to_owned(), login: it.among([1, 2, 0]) }).into()

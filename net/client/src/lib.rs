@@ -35,6 +35,7 @@ pub mod simulated;
 pub mod tls;
 
 mod channels;
+mod released;
 #[cfg(any(not(feature = "tls"), all(madsim, not(feature = "simulated-tls"))))]
 #[doc(hidden)]
 #[path = "without_tls.rs"]
@@ -49,13 +50,17 @@ pub use dial::{Connection, Credentials, Login};
 #[doc(inline)]
 pub use quorate_base::routes::Routes;
 #[doc(inline)]
-pub use quorate_proto::calls::{AddedCall, Call};
+pub use quorate_proto::calls::{Call, CallV2};
 /// The messages of etcd's API: ranges, transactions, watches and leases.
 #[doc(inline)]
 pub use quorate_proto::etcd;
 /// The messages of Quorate's own requests and replies.
 #[doc(inline)]
 pub use quorate_proto::v1 as api;
-/// The requests and replies that were added since those were closed, and the macro that makes them.
+/// The messages of `quorate.v2`, which can grow, and the macro that makes them.
 #[doc(inline)]
 pub use quorate_proto::{message, v2};
+
+// A former name.
+#[doc(no_inline)]
+pub use quorate_proto::calls::AddedCall;

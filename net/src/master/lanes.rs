@@ -44,7 +44,7 @@ pub(crate) enum Work {
     /// An input for the node.
     Input(Input),
     /// A peer's message of `quorate.v2`.
-    AddedPeer(Box<v2::Envelope>),
+    PeerV2(Box<v2::Envelope>),
     /// A client's request, and where its reply goes.
     Request { key: RequestKey, caller: Option<Arc<pb::Caller>>, request: Asked, reply: ReplyTo },
     /// The caller of this request has stopped waiting.
@@ -198,15 +198,15 @@ impl Lanes {
         mut request: Asked,
         reply: ReplyTo,
     ) -> Result<(), Refused> {
-        if let Asked::Released(request) = &mut request {
+        if let Asked::V1(request) = &mut request {
             draw_token_key(request)?;
         }
 
         let size = request.encoded_len();
         let limit = match (&request, &reply) {
             // Calls of etcd's API come one by one, and its services have checked this master's own limit.
-            (Asked::Released(request), ReplyTo::Call(_)) => request_limit(request),
-            (Asked::Released(request), _) if request.imports_keys() => request_limit(request),
+            (Asked::V1(request), ReplyTo::Call(_)) => request_limit(request),
+            (Asked::V1(request), _) if request.imports_keys() => request_limit(request),
             _ => REQUEST_BYTES,
         };
         if size > limit {
@@ -232,10 +232,8 @@ impl Lanes {
     pub(crate) async fn peer(&self, message: PeerMessage) -> bool {
         let size = message.encoded_len();
         let (lane, work) = match message {
-            PeerMessage::Released(envelope) => {
-                (peer_lane(&envelope), Work::Input(Input::Peer(Box::new(envelope))))
-            }
-            PeerMessage::Added(envelope) => (added_peer_lane(&envelope), Work::AddedPeer(envelope)),
+            PeerMessage::V1(envelope) => (peer_lane(&envelope), Work::Input(Input::Peer(Box::new(envelope)))),
+            PeerMessage::V2(envelope) => (v2_peer_lane(&envelope), Work::PeerV2(envelope)),
         };
         let queue = match lane {
             InputLane::Control => return self.urgent(work).await,
@@ -333,12 +331,12 @@ fn exhausted(name: &str, limit: usize) -> Refused {
 /// The queue for a request. Keep-alives have priority over other requests.
 pub(crate) fn request_lane(request: &Asked) -> InputLane {
     match request {
-        Asked::Released(request) => released_lane(request),
-        Asked::Added(request) => added_lane(request),
+        Asked::V1(request) => v1_lane(request),
+        Asked::V2(request) => v2_lane(request),
     }
 }
 
-fn added_lane(request: &v2::AddedRequest) -> InputLane {
+fn v2_lane(request: &v2::AddedRequest) -> InputLane {
     use v2::added_request::Body;
     let renews = matches!(
         request.body,
@@ -347,7 +345,7 @@ fn added_lane(request: &v2::AddedRequest) -> InputLane {
     if renews { InputLane::KeepAlive } else { InputLane::Request }
 }
 
-fn released_lane(request: &pb::ClientRequest) -> InputLane {
+fn v1_lane(request: &pb::ClientRequest) -> InputLane {
     use client_request::Body;
     match &request.body {
         Some(Body::Heartbeat(_) | Body::KeepSession(_) | Body::Tick(_) | Body::WorkerHeartbeat(_)) => {
@@ -363,18 +361,18 @@ fn peer_lane(envelope: &pb::Envelope) -> InputLane {
     use envelope::Body;
     match &envelope.body {
         Some(Body::Append(_) | Body::SnapshotChunk(_) | Body::ForwardRefusal(_)) => InputLane::Request,
-        Some(Body::Forward(forward)) => forward.request.as_ref().map_or(InputLane::Request, released_lane),
+        Some(Body::Forward(forward)) => forward.request.as_ref().map_or(InputLane::Request, v1_lane),
         Some(Body::ForwardReply(forward)) => reply_lane(forward.reply.as_ref()),
         _ => InputLane::Control,
     }
 }
 
 /// Like [`peer_lane`].
-fn added_peer_lane(envelope: &v2::Envelope) -> InputLane {
+fn v2_peer_lane(envelope: &v2::Envelope) -> InputLane {
     use v2::envelope::Body;
     match &envelope.body {
         Some(Body::History(_)) => InputLane::Control,
-        Some(Body::Forward(forward)) => forward.request.as_ref().map_or(InputLane::Request, added_lane),
+        Some(Body::Forward(forward)) => forward.request.as_ref().map_or(InputLane::Request, v2_lane),
         Some(Body::ForwardReply(forward)) => {
             reply_lane(forward.reply.as_ref().and_then(|it| it.released.as_ref()))
         }
@@ -493,19 +491,19 @@ mod tests {
     }
 
     #[test]
-    fn added_heartbeats_are_keep_alives_also_when_they_are_forwarded() {
+    fn v2_heartbeats_are_keep_alives_also_when_they_are_forwarded() {
         for (request, lane) in [
             (v2::AddedRequest::from(v2::HeartbeatRequest::default()), InputLane::KeepAlive),
             (v2::WorkerHeartbeatRequest::default().into(), InputLane::KeepAlive),
             (v2::SkipRequest::default().into(), InputLane::Request),
         ] {
-            assert_eq!(request_lane(&Asked::added(request.clone())), lane);
+            assert_eq!(request_lane(&Asked::v2(request.clone())), lane);
 
             let mut forward = v2::ForwardRequest::default();
             forward.request = Some(request);
             let mut envelope = v2::Envelope::default();
             envelope.body = Some(v2::envelope::Body::Forward(forward));
-            assert_eq!(added_peer_lane(&envelope), lane);
+            assert_eq!(v2_peer_lane(&envelope), lane);
         }
     }
 

@@ -231,7 +231,7 @@ impl View {
         caller: Option<&pb::Caller>,
         request: &Asked,
     ) -> Result<(), pb::Refusal> {
-        if let Asked::Released(request) = request
+        if let Asked::V1(request) = request
             && let Some(pb::client_request::Body::ChangeUsers(users)) = &request.body
             && let Some(pb::change_users_request::Change::SetPassword(_)) = users.change
             && let Some(caller) = caller

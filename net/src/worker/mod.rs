@@ -1,14 +1,24 @@
-//! Migration workers. Implement [`Migration`]; [`run`] then registers the worker, sends its heartbeats, and starts and stops the
-//! relay and the subtasks as the masters decide. `examples/line_counter.rs` is a whole worker. One that obeys `quorate task skip`
-//! implements [`FullMigration`] in its place, for [`run_full`].
+//! Migration workers. Implement [`Migration`]; [`run`] then registers the worker, sends its heartbeats, and
+//! starts and stops the relay and the subtasks as the masters decide. `examples/line_counter.rs` is a whole
+//! worker. One that obeys `quorate task skip` implements [`SkippableMigration`] in its place, for
+//! [`run_skippable`].
 
+mod error;
 mod files;
-mod full;
+mod migration;
 mod record;
 mod target;
 
 pub use crate::shared::table_rules::rule_for_tables;
-pub use full::{FullMigration, FullWorkerError};
+pub use error::{UnitError, WorkerError};
+pub use migration::{Migration, SkippableMigration};
+
+// Former names.
+#[doc(no_inline)]
+pub use self::{
+    SkippableMigration as FullMigration, UnitError as FullWorkerError, WorkerError as Trouble,
+    run_skippable as run_full,
+};
 
 // For the worker of the program `quorate`, and for the simulator. They may change in any release.
 #[doc(hidden)]
@@ -41,37 +51,6 @@ use std::{collections::BTreeMap, panic::AssertUnwindSafe, pin::pin, sync::Arc};
 
 /// `EX_SOFTWARE` of `sysexits.h`.
 const ABORTED: i32 = 70;
-
-/// What a worker does with its source.
-pub trait Migration: Send + Sync + 'static {
-    /// Runs a relay or a subtask until [`Unit::stopped`]. Returning `Ok` earlier means that the unit has finished for good.
-    ///
-    /// The future must not block its thread, and nothing that it has started may write after it returns. If it takes longer than
-    /// half a second to stop after the lease has ended, the process exits with code 70: another worker is about
-    /// to get the source.
-    fn run(&self, unit: Unit) -> impl Future<Output = Result<(), WorkerError>> + Send;
-
-    /// Called when the assignment has changed. Files of relays and subtasks that the assignment does not name may be deleted.
-    fn assigned(&self, _: &pb::WorkerAssignment) {}
-}
-
-/// Why a unit cannot go on. Operators see the text. Any other error converts to [`Passing`](Self::Passing).
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum WorkerError {
-    /// A transient error: the unit restarts by itself, after 1 second to 5 minutes.
-    Passing(String),
-    /// A permanent error: the unit stays paused until it is resumed.
-    Lasting(String),
-}
-
-/// The former name of [`WorkerError`].
-pub use WorkerError as Trouble;
-
-impl<E: std::error::Error> From<E> for WorkerError {
-    fn from(error: E) -> Self {
-        Self::Passing(error.to_string())
-    }
-}
 
 /// One run of a relay or a subtask.
 #[derive(Clone, Debug)]
@@ -106,15 +85,15 @@ impl Unit {
         let _gone = self.events.send(progress.into()).await;
     }
 
-    /// Like [`progress`](Self::progress), for a [`FullMigration`]. Of `measured`, the masters get `position`, `gtids`, `lag_seconds`
-    /// and `load`. `text` says the same to people and to older programs.
+    /// Like [`progress`](Self::progress), for a [`SkippableMigration`]. Of `measured`, the masters get
+    /// `position`, `gtids`, `lag_seconds` and `load`. `text` says the same to people and to older programs.
     pub async fn report(&self, measured: v2::Progress, text: String, loaded: bool) {
         let progress =
             MigrationWorkerInput::Progress { unit: self.id, measured: Box::new(measured), text, loaded };
         let _gone = self.events.send(progress).await;
     }
 
-    /// An operator's last order for this subtask. Only the units of a [`FullMigration`] get one.
+    /// An operator's last order for this subtask. Only the units of a [`SkippableMigration`] get one.
     ///
     /// It counts only if its `at` is the target's position, as the unit reports that. Later runs get it again, on any worker: so the
     /// target must note its `id` in the same write that carries it out.
@@ -136,14 +115,14 @@ pub async fn run<M: Migration>(
     leave: impl Future<Output = ()>,
 ) -> Result<(), ClientError> {
     let worker = Worker::new(with_incarnation(registration), time());
-    drive(client, worker, full::Released(migration), leave).await
+    drive(client, worker, migration::WithoutOrders(migration), leave).await
 }
 
 /// Like [`run`], for a worker that obeys orders.
 ///
 /// # Errors
 /// As [`run`].
-pub async fn run_full<M: FullMigration>(
+pub async fn run_skippable<M: SkippableMigration>(
     client: &Client,
     registration: pb::RegisterWorkerRequest,
     migration: M,
@@ -160,7 +139,7 @@ fn with_incarnation(mut registration: pb::RegisterWorkerRequest) -> pb::Register
     registration
 }
 
-async fn drive<M: FullMigration>(
+async fn drive<M: SkippableMigration>(
     client: &Client,
     mut worker: Worker,
     migration: M,
@@ -217,7 +196,7 @@ struct Driver<M> {
     last_reply: Option<Reply>,
 }
 
-impl<M: FullMigration> Driver<M> {
+impl<M: SkippableMigration> Driver<M> {
     /// Sees an input before the worker does: forgets ended units, and logs or passes on a reply that is new.
     fn note(&mut self, input: &MigrationWorkerInput) {
         if let MigrationWorkerInput::Released(WorkerInput::Ended(unit, _))
@@ -244,7 +223,7 @@ impl<M: FullMigration> Driver<M> {
             MigrationWorkerOutput::Released(output) => return self.carry_out_released(output),
             MigrationWorkerOutput::Ask(number, request) => {
                 let client = self.client.clone();
-                self.ask(number, async move { client.call_full(*request).await });
+                self.ask(number, async move { client.call_with_tail(*request).await });
             }
             MigrationWorkerOutput::Start { unit, work, order, .. } => {
                 self.start(unit, work.into(), Some(order.into()));
@@ -315,9 +294,9 @@ impl<M: FullMigration> Driver<M> {
             let end = match outcome {
                 Ok(Ok(())) if *unit.stop.borrow() => UnitEnd::Stopped,
                 Ok(Ok(())) => UnitEnd::Finished,
-                Ok(Err(FullWorkerError::Released(WorkerError::Passing(why)))) => UnitEnd::Interrupted(why),
-                Ok(Err(FullWorkerError::Released(WorkerError::Lasting(why)))) => UnitEnd::Failed(why),
-                Ok(Err(FullWorkerError::AtTransaction(why))) => {
+                Ok(Err(UnitError::Released(WorkerError::Passing(why)))) => UnitEnd::Interrupted(why),
+                Ok(Err(UnitError::Released(WorkerError::Lasting(why)))) => UnitEnd::Failed(why),
+                Ok(Err(UnitError::AtTransaction(why))) => {
                     tracing::info!("{} ends: failed at a transaction: {why}", unit.work);
                     let _gone = unit.events.send(MigrationWorkerInput::FailedAtTransaction(id, why)).await;
                     return;

@@ -10,7 +10,7 @@ use quorate_core::{
 };
 use quorate_net::agent::{
     AgentError, AgentRuntimeConfig, GuardCommand, MasterLink,
-    machine::{Attempt, FullAttempt},
+    machine::{Attempt, TaskAttempt},
     run_agent,
 };
 use quorate_proto::{
@@ -436,7 +436,7 @@ fn one_definition() {
     let id = AttemptId { task: TaskKey { job: JobId::parse("job").unwrap(), number: 0 }, epoch: Epoch(1) };
 
     let released = Attempt { id, specification, executor: ExecutorId(1), broker: None };
-    let job = FullAttempt::new(released, Some(tail())).definition;
+    let job = TaskAttempt::new(released, Some(tail())).definition;
 
     assert_eq!(job.argv, ["sh", "-c", "true"], "a job of a registered type has that type's command");
     assert_eq!((job.stop_delay_ms, job.files.len()), (7, 0));

@@ -1,7 +1,7 @@
 //! Runs the relays and the subtasks of a worker. Those into a directory are here; `database` has those into a database.
 
 use crate::{
-    FullOutcome, OpenError, Outcome, POLL, about, binlog, blocking,
+    OpenError, Outcome, POLL, UnitOutcome, about, binlog, blocking,
     config::{self, GTID_NEEDS_DATABASE},
     database, order,
     relay::{self, RelayLog},
@@ -12,7 +12,7 @@ use quorate_migration::task::Order;
 use quorate_net::{
     agent::remove_tree,
     rt::lock,
-    worker::{FullMigration, FullWorkerError, Position, Record, Target, TargetKind, Unit, WorkerError},
+    worker::{Position, Record, SkippableMigration, Target, TargetKind, Unit, UnitError, WorkerError},
 };
 use quorate_proto::{v1 as pb, v2};
 use std::{
@@ -104,7 +104,7 @@ impl Copier {
                 at = blocking(move || lock(&log).append(records)).await?.unwrap_or(at);
                 report(unit, &at, at.to_string(), false).await;
                 // Orders are for subtasks, each of which meets the same transaction in the source.
-                records = reader.next().await.map_err(FullWorkerError::into_released)?;
+                records = reader.next().await.map_err(UnitError::into_released)?;
             }
         };
 
@@ -122,7 +122,7 @@ impl Copier {
     /// Runs a subtask: claims its target, obeys an order to skip, loads the dump if there is one, and then follows the source.
     ///
     /// Told to stop, it returns `Ok` from its next wait. The target has its position, so a later run goes on from there.
-    async fn subtask(&self, unit: &Unit, upstream: &Upstream, subtask: &pb::Subtask) -> FullOutcome {
+    async fn subtask(&self, unit: &Unit, upstream: &Upstream, subtask: &pb::Subtask) -> UnitOutcome {
         if matches!(upstream, Upstream::Mysql(server) if server.enable_gtid) {
             return Err(WorkerError::Lasting(GTID_NEEDS_DATABASE.to_owned()).into());
         }
@@ -196,7 +196,7 @@ impl Copier {
         upstream: &Upstream,
         after: &Position,
         state: &mut ReadState,
-    ) -> FullOutcome<Vec<Record>> {
+    ) -> UnitOutcome<Vec<Record>> {
         loop {
             if let Some(log) = self.relay_log(&unit.work.source)
                 && (state.cursor.is_some() || has_same_file(upstream, &log, after).await)
@@ -243,8 +243,8 @@ struct ReadState {
     cursor: Option<relay::Cursor>,
 }
 
-impl FullMigration for Copier {
-    async fn run(&self, unit: Unit) -> FullOutcome {
+impl SkippableMigration for Copier {
+    async fn run(&self, unit: Unit) -> UnitOutcome {
         let upstream = Upstream::of(&unit.work, &self.shared)?;
         let Some(subtask) = &unit.work.subtask else { return Ok(self.relay(&unit, &upstream).await?) };
 

@@ -25,7 +25,7 @@ mod upstream;
 use copier::Copier;
 use quorate_net::{
     Client, ClientError,
-    worker::{FullWorkerError, Position, Record, WorkerError},
+    worker::{Position, Record, UnitError, WorkerError},
 };
 use quorate_proto::v1 as pb;
 use std::{io, path::Path, time::Duration};
@@ -35,9 +35,9 @@ const POLL: Duration = Duration::from_millis(50);
 
 type Outcome<T = ()> = Result<T, WorkerError>;
 /// For work that may end at a transaction which an operator can skip.
-type FullOutcome<T = ()> = Result<T, FullWorkerError>;
+type UnitOutcome<T = ()> = Result<T, UnitError>;
 /// Where the reader of a source sends its records.
-type Sender = tokio::sync::mpsc::Sender<FullOutcome<Record>>;
+type Sender = tokio::sync::mpsc::Sender<UnitOutcome<Record>>;
 
 /// A migration worker with its directories.
 pub struct Worker(Copier);
@@ -63,7 +63,7 @@ impl Worker {
         registration: pb::RegisterWorkerRequest,
         stop: impl Future<Output = ()>,
     ) -> Result<(), ClientError> {
-        quorate_net::worker::run_full(cluster, registration, self.0, stop).await
+        quorate_net::worker::run_skippable(cluster, registration, self.0, stop).await
     }
 }
 

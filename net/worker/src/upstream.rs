@@ -1,9 +1,9 @@
 //! Reads a source of any kind: a file, or the binary log of a server.
 
-use super::{FullOutcome, Outcome, Position, Record, Sender, about, binlog, blocking, file, mysql::Server};
+use super::{Outcome, Position, Record, Sender, UnitOutcome, about, binlog, blocking, file, mysql::Server};
 use quorate_net::{
     rt::Tasks,
-    worker::{FullWorkerError, Work, WorkerError},
+    worker::{UnitError, Work, WorkerError},
 };
 use quorate_proto::v1::source_config;
 use std::{
@@ -18,16 +18,16 @@ const RECORDS: usize = 64;
 
 /// Reads ahead until it is dropped.
 pub(super) struct Reader {
-    records: mpsc::Receiver<FullOutcome<Record>>,
+    records: mpsc::Receiver<UnitOutcome<Record>>,
     /// The error that ended reading. It is returned after the records that were read before it.
-    error: Option<FullWorkerError>,
+    error: Option<UnitError>,
     _task: Tasks,
 }
 
 impl Reader {
     fn new<E, F>(read: impl FnOnce(Sender) -> F) -> Self
     where
-        E: Into<FullWorkerError>,
+        E: Into<UnitError>,
         F: Future<Output = Result<(), E>> + Send + 'static,
     {
         let (sender, records) = mpsc::channel(RECORDS);
@@ -35,7 +35,7 @@ impl Reader {
         let reading = read(sender.clone());
 
         task.spawn(async move {
-            let outcome: FullOutcome = reading.await.map_err(Into::into);
+            let outcome: UnitOutcome = reading.await.map_err(Into::into);
             if let Err(error) = outcome {
                 let _gone = sender.send(Err(error)).await;
             }
@@ -48,7 +48,7 @@ impl Reader {
     }
 
     /// Waits for records, and returns at least one.
-    pub(super) async fn next(&mut self) -> FullOutcome<Vec<Record>> {
+    pub(super) async fn next(&mut self) -> UnitOutcome<Vec<Record>> {
         let mut read = Vec::new();
         let mut records = Vec::new();
         self.records.recv_many(&mut read, RECORDS).await;

@@ -9,7 +9,7 @@ use crate::{
 pub const TICK_PERIOD_MS: u64 = 200;
 
 /// A request of `quorate.v2` with the reply that its service gives.
-pub trait AddedCall: Into<AddedRequest> {
+pub trait CallV2: Into<AddedRequest> {
     /// The reply message.
     type Reply;
 
@@ -20,7 +20,7 @@ pub trait AddedCall: Into<AddedRequest> {
 /// Declares the calls whose answer is in the tail.
 macro_rules! reads {
     ($($variant:ident($request:ident) => $reply:ident,)*) => {$(
-        impl AddedCall for v2::$request {
+        impl CallV2 for v2::$request {
             type Reply = v2::$reply;
 
             fn reply(reply: FullReply) -> Option<v2::$reply> {
@@ -33,7 +33,7 @@ macro_rules! reads {
 /// Declares the changes whose answer says nothing. A session keeps only replies of `quorate.v1`, so an empty one stands for it.
 macro_rules! done {
     ($($request:ident,)*) => {$(
-        impl AddedCall for v2::$request {
+        impl CallV2 for v2::$request {
             type Reply = v2::Done;
 
             fn reply(reply: FullReply) -> Option<v2::Done> {
@@ -65,7 +65,7 @@ done! {
     EndLoginRequest,
 }
 
-impl AddedCall for v2::GetVersionRequest {
+impl CallV2 for v2::GetVersionRequest {
     type Reply = v2::JobDefinition;
 
     fn reply(reply: FullReply) -> Option<Self::Reply> {
@@ -73,7 +73,7 @@ impl AddedCall for v2::GetVersionRequest {
     }
 }
 
-impl AddedCall for v2::JoinRequest {
+impl CallV2 for v2::JoinRequest {
     type Reply = v1::Participant;
 
     fn reply(reply: FullReply) -> Option<Self::Reply> {
@@ -81,7 +81,7 @@ impl AddedCall for v2::JoinRequest {
     }
 }
 
-impl AddedCall for v2::ReportChannelRequest {
+impl CallV2 for v2::ReportChannelRequest {
     type Reply = v2::ReportChannelReply;
 
     fn reply(reply: FullReply) -> Option<Self::Reply> {
@@ -91,7 +91,7 @@ impl AddedCall for v2::ReportChannelRequest {
     }
 }
 
-impl AddedCall for v2::ReplaceSegmentsRequest {
+impl CallV2 for v2::ReplaceSegmentsRequest {
     type Reply = v1::Segment;
 
     fn reply(reply: FullReply) -> Option<Self::Reply> {
@@ -99,7 +99,7 @@ impl AddedCall for v2::ReplaceSegmentsRequest {
     }
 }
 
-impl AddedCall for v2::ParticipantHeartbeatRequest {
+impl CallV2 for v2::ParticipantHeartbeatRequest {
     type Reply = v2::ParticipantHeartbeatReply;
 
     fn reply(reply: FullReply) -> Option<Self::Reply> {

@@ -3,10 +3,16 @@
 //! The services, the client library, the simulator and the fuzz targets use it. The list is closed: a new request is an
 //! [`AddedRequest`](crate::v2::AddedRequest).
 
-mod added;
 mod catalog;
+mod fallback;
+mod replies;
+mod requests;
 
-pub use catalog::{AddedCall, TICK_PERIOD_MS};
+pub use catalog::{CallV2, TICK_PERIOD_MS};
+
+// A former name.
+#[doc(no_inline)]
+pub use self::CallV2 as AddedCall;
 
 use crate::v1::{self as pb, client_reply::Body as Reply, client_request::Body as Request};
 

@@ -203,7 +203,7 @@ async fn apply_definition(
     definition: JobDefinition,
 ) -> Result<pb::JobChange, ClientError> {
     let request = message!(v2::ApplyJobRequest { id: id, definition: Some(definition) });
-    let (change, _) = cluster::call_added::<pb::ApplyJobRequest>(cluster, request.into()).await?;
+    let (change, _) = cluster::call_v2::<pb::ApplyJobRequest>(cluster, request.into()).await?;
     Ok(change)
 }
 
@@ -303,7 +303,7 @@ async fn plan(cluster: &Client, job: &JobFile, jobs: &[JobFile]) -> Result<Plan,
         with: job.definition.after.iter().filter(is_coming).cloned().collect(),
     });
 
-    let (plan, tail) = cluster::call_added::<pb::PlanJobRequest>(cluster, request.into()).await?;
+    let (plan, tail) = cluster::call_v2::<pb::PlanJobRequest>(cluster, request.into()).await?;
     let (Some(change), Some(wanted)) = (plan.change, plan.wanted) else {
         let message = format!("the plan of job {} lacks its change or its specification", job.id);
         return Err(ClientError::Refused { code: RefusalCode::Unspecified, message });

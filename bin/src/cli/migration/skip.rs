@@ -174,7 +174,7 @@ impl Paused {
             order.password = files::password(&self.task, self.file.as_deref())?;
         }
 
-        match cluster::call_added::<pb::ChangeSourcesRequest>(&cluster, order.clone().into()).await {
+        match cluster::call_v2::<pb::ChangeSourcesRequest>(&cluster, order.clone().into()).await {
             Ok((reply, _)) => {
                 start::skipped(shared, &order).await?;
                 say(shared, Some(reply.changed), &reply.notes)

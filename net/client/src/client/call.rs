@@ -1,7 +1,7 @@
 //! Sends requests with retries, and keeps the session that changes need.
 
 use super::{
-    ClientError, Inner,
+    ClientError, Inner, compat,
     request_stream::{Answer, Outgoing, RequestStream, RequestStreams},
     retry::{Failure, Retry, Verdict},
     session::Session,
@@ -19,7 +19,7 @@ use quorate_proto::{
         self as pb, client_reply::Body as Reply, client_request::Body as Ask, cluster_client::ClusterClient,
         sessions_client::SessionsClient,
     },
-    v2::{self, full_request::Request},
+    v2::{self, added_request::Body, full_request::Request},
     wire::Wire,
 };
 use std::sync::{Arc, Weak};
@@ -35,7 +35,7 @@ pub(super) enum Question {
     /// It wants only the reply of `quorate.v1`.
     Plain(pb::ClientRequest),
     /// It wants the tail too.
-    Full(Box<v2::FullRequest>),
+    WithTail(Box<v2::FullRequest>),
 }
 
 impl From<Ask> for Question {
@@ -49,7 +49,7 @@ impl Question {
     fn id_field_mut(&mut self) -> Option<&mut Option<pb::RequestId>> {
         match self {
             Self::Plain(request) => request.body.as_mut()?.id_field_mut(),
-            Self::Full(request) => match request.request.as_mut()? {
+            Self::WithTail(request) => match request.request.as_mut()? {
                 Request::Released(request) => request.body.as_mut()?.id_field_mut(),
                 Request::Added(request) => request.id_field_mut(),
                 other => unreachable!("the client does not send {other:?}"),
@@ -60,8 +60,17 @@ impl Question {
     fn encoded_len(&self) -> usize {
         match self {
             Self::Plain(request) => request.encoded_len(),
-            Self::Full(request) => request.encoded_len(),
+            Self::WithTail(request) => request.encoded_len(),
         }
+    }
+}
+
+/// Whether this is the heartbeat of an executor.
+pub(super) fn is_heartbeat(request: &v2::FullRequest) -> bool {
+    match &request.request {
+        Some(Request::Added(added)) => matches!(added.body, Some(Body::Heartbeat(_))),
+        Some(Request::Released(released)) => matches!(released.body, Some(Ask::Heartbeat(_))),
+        _ => false,
     }
 }
 
@@ -182,10 +191,43 @@ impl Inner {
     pub(super) async fn send(&self, endpoint: &str, question: Question) -> Result<Answer, Failure> {
         match question {
             Question::Plain(request) => {
-                self.send_on(&self.request_streams, endpoint, Outgoing::Released(request), false).await
+                self.send_on(&self.request_streams, endpoint, Outgoing::V1(request), false).await
             }
             // The box keeps the future of every put and read small.
-            Question::Full(request) => Box::pin(self.send_full(endpoint, *request)).await,
+            Question::WithTail(request) => Box::pin(self.send_with_tail(endpoint, *request)).await,
+        }
+    }
+
+    /// Sends one request to one master, in the newest package that this master knows.
+    pub(super) async fn send_with_tail(
+        &self,
+        endpoint: &str,
+        request: v2::FullRequest,
+    ) -> Result<Answer, Failure> {
+        let is_patient = is_heartbeat(&request);
+
+        if !self.request_streams.lacks_calls(endpoint) {
+            let outgoing = match &request.request {
+                Some(Request::Added(added)) => Outgoing::V2(added.encode_to_vec().into()),
+                Some(Request::Released(released)) => Outgoing::V1(released.clone()),
+                // The master refuses an empty request, and says why.
+                None => Outgoing::V1(pb::ClientRequest::default()),
+                Some(other) => unreachable!("the client does not send {other:?}"),
+            };
+
+            match self.send_on(&self.call_streams, endpoint, outgoing, is_patient).await {
+                Err(Failure::Status(status) | Failure::NotSent(status)) if compat::lacks_calls(&status) => {
+                    self.stream(&self.request_streams, endpoint)?.note_lack_of_calls();
+                }
+                answered => return answered,
+            }
+        }
+
+        match compat::lowered(request, endpoint) {
+            Ok(released) => {
+                self.send_on(&self.request_streams, endpoint, Outgoing::V1(released), is_patient).await
+            }
+            Err(refusal) => Ok(refusal.into()),
         }
     }
 
@@ -222,7 +264,7 @@ impl Inner {
     pub(super) fn forget_endpoint(&self, endpoint: &str) {
         self.channels.forget(endpoint);
         self.request_streams.forget(endpoint);
-        self.full_streams.forget(endpoint);
+        self.call_streams.forget(endpoint);
     }
 
     /// Like [`run`](Self::run), for any operation on a connection.

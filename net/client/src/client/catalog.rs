@@ -16,7 +16,7 @@ impl Client {
     /// See [`ClientError`]. `Precondition`: the collection is not loaded.
     pub async fn follow_routes(&self, routes: &mut Routes) -> Result<(), ClientError> {
         loop {
-            let reply = self.call_added(routes.request()).await?;
+            let reply = self.call_v2(routes.request()).await?;
             let more = reply.more;
             routes.apply(reply);
 
@@ -42,11 +42,11 @@ impl Client {
             name: seal.partition.clone()
         });
 
-        let before = self.call_added(describe.clone()).await?.statistics.unwrap_or_default();
+        let before = self.call_v2(describe.clone()).await?.statistics.unwrap_or_default();
         while self.call(seal.clone()).await?.more {}
 
         loop {
-            let description = self.call_added(describe.clone()).await?;
+            let description = self.call_v2(describe.clone()).await?;
             let now = description.statistics.unwrap_or_default();
             if now.has_flushed(&before) {
                 return Ok(description);

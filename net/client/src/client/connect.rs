@@ -2,17 +2,20 @@
 
 use super::{
     Client, ClientError, ClientOptions, Endpoints, Heartbeats, Inner, RequestStreams, TimestampCallers,
-    call::Question,
+    call::{Question, is_heartbeat},
     request_stream::{Answer, Service},
     retry::Failure,
 };
 use crate::{
     channels::Channels,
     dial::Credentials,
-    limits::{CLIENT_CLOSE, CLIENT_CONNECT, MEMBERS_PERIOD},
-    rt::{self, AsyncMutex, Duration, lock, timeout},
+    limits::{CLIENT_CLOSE, CLIENT_CONNECT, HEARTBEAT_REOPEN, MEMBERS_PERIOD},
+    rt::{self, AsyncMutex, Duration, Instant, lock, timeout},
 };
-use quorate_proto::v1::{self as pb, client_reply::Body as Reply, client_request::Body as Ask};
+use quorate_proto::{
+    v1::{self as pb, client_reply::Body as Reply, client_request::Body as Ask},
+    v2,
+};
 use std::{
     collections::BTreeMap,
     convert::Infallible,
@@ -89,7 +92,7 @@ impl Client {
             keeper: Mutex::default(),
             heartbeats: Heartbeats::default(),
             request_streams: RequestStreams::new(Service::Requests),
-            full_streams: RequestStreams::new(Service::Calls),
+            call_streams: RequestStreams::new(Service::Calls),
             timestamp_callers: TimestampCallers::default(),
         });
         Ok(Self { inner, on_outage: None })
@@ -149,6 +152,29 @@ impl Client {
 
         let answer = self.inner.try_once(Question::Plain(request), limit).await.ok()?;
         Some(answer.reply)
+    }
+
+    /// Like [`request`](Self::request), for a request of either package: one try, and a refusal is a reply.
+    pub async fn request_with_tail(
+        &self,
+        request: v2::FullRequest,
+        timeout: Duration,
+    ) -> Option<v2::FullReply> {
+        let began = Instant::now();
+        let left = || timeout.saturating_sub(began.elapsed());
+        let renews_lease = is_heartbeat(&request);
+
+        loop {
+            let question = Question::WithTail(Box::new(request.clone()));
+            match self.inner.try_once(question, left()).await {
+                Ok(answer) => return Some(answer.into()),
+                // A master that is down must not cost an executor a whole heartbeat.
+                Err(Failure::NotSent(_)) if renews_lease && left() > HEARTBEAT_REOPEN => {
+                    rt::sleep(HEARTBEAT_REOPEN).await;
+                }
+                Err(_) => return None,
+            }
+        }
     }
 }
 

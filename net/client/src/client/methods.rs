@@ -1,6 +1,6 @@
 //! One method for each common request.
 
-use super::{Client, ClientError};
+use super::{Client, ClientError, call::Question};
 use crate::{
     limits::CLIENT_CONNECT,
     rt::{Duration, timeout},
@@ -8,7 +8,7 @@ use crate::{
 use bytes::Bytes;
 use quorate_base::level::LEVEL_KEY;
 use quorate_proto::{
-    calls::Call,
+    calls::{Call, CallV2},
     v1::{
         self as pb, client_reply::Body as Reply, client_request::Body as Ask, cluster_client::ClusterClient,
         compare_and_set_request,
@@ -72,6 +72,28 @@ impl Client {
     /// See [`ClientError`].
     pub async fn call_any(&self, request: Ask) -> Result<Reply, ClientError> {
         self.inner.call(request.into()).await?.reply.body.ok_or_else(unexpected_reply)
+    }
+
+    /// Like [`call_any`](Self::call_any), for a request of `quorate.v1` or `quorate.v2`. The reply comes with its tail.
+    ///
+    /// A master of version 0.3.0 or older is asked the same in `quorate.v1`, and its reply has no tail.
+    ///
+    /// # Errors
+    /// See [`ClientError`]. A request that `quorate.v1` cannot say is refused below feature level 10.
+    pub async fn call_with_tail(
+        &self,
+        request: impl Into<v2::FullRequest>,
+    ) -> Result<v2::FullReply, ClientError> {
+        let answer = self.inner.call(Question::WithTail(Box::new(request.into()))).await?;
+        Ok(answer.into())
+    }
+
+    /// Like [`call`](Self::call), for a request of `quorate.v2` about collections, channels or segments.
+    ///
+    /// # Errors
+    /// See [`call_with_tail`](Self::call_with_tail).
+    pub async fn call_v2<C: CallV2>(&self, request: C) -> Result<C::Reply, ClientError> {
+        C::reply(self.call_with_tail(request.into()).await?).ok_or_else(unexpected_reply)
     }
 
     /// Sets a key.

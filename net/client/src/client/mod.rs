@@ -10,7 +10,6 @@ mod connect;
 mod endpoints;
 mod error;
 mod feeds;
-mod full;
 mod heartbeats;
 mod keys;
 mod leases;
@@ -98,7 +97,7 @@ struct Inner {
     /// To `quorate.v1.Requests`, which every master has.
     request_streams: RequestStreams,
     /// To `quorate.v2.Calls`.
-    full_streams: RequestStreams,
+    call_streams: RequestStreams,
     timestamp_callers: TimestampCallers,
 }
 

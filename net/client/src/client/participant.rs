@@ -38,7 +38,7 @@ impl Drop for Holding<'_> {
 
 impl Client {
     /// Registers this process as a proxy, or as a writer or a query node that chooses its work by itself. One that is to be given
-    /// its work joins with [`call_added`](Self::call_added), and sends its heartbeats with that.
+    /// its work joins with [`call_v2`](Self::call_v2), and sends its heartbeats with that.
     ///
     /// ```no_run
     /// # async fn append(_: u64) {}
@@ -103,7 +103,7 @@ async fn send_tick(
 
     let beat =
         message!(v2::ParticipantHeartbeatRequest { participant: request.participant, tick: request.tick });
-    let reply = client.call_added(beat).await?;
+    let reply = client.call_v2(beat).await?;
     let tick = pb::TickReply { proxies_tick: reply.proxies_tick, writers_tick: 0, now: reply.now };
     Ok((tick, Duration::from_millis(reply.interval_ms)))
 }

@@ -38,9 +38,9 @@ pub(super) enum Service {
 #[derive(Debug)]
 #[allow(clippy::large_enum_variant, reason = "a box would cost each put and read an allocation")]
 pub(super) enum Outgoing {
-    Released(pb::ClientRequest),
+    V1(pb::ClientRequest),
     /// An encoded [`v2::AddedRequest`].
-    Added(Bytes),
+    V2(Bytes),
 }
 
 /// A reply with its tail, which is large and rare.
@@ -261,7 +261,7 @@ impl RequestStream {
             if let Some(Reply::OpenSession(opened)) = unclaimed.and_then(|answer| answer.reply.body) {
                 let close = Ask::CloseSession(pb::CloseSessionRequest { session: opened.session });
                 let nobody = Caller { reply: oneshot::channel().0, is_patient: false };
-                state.ask(Outgoing::Released(pb::ClientRequest { body: Some(close) }), nobody);
+                state.ask(Outgoing::V1(pb::ClientRequest { body: Some(close) }), nobody);
                 self.filled.notify_one();
             }
         }
@@ -323,12 +323,12 @@ impl StreamState {
             }
 
             match request {
-                Outgoing::Released(request) => {
+                Outgoing::V1(request) => {
                     let numbered = pb::NumberedRequest { number, request: Some(request) };
                     bytes += numbered.encoded_len();
                     batch.requests.push(numbered);
                 }
-                Outgoing::Added(request) => {
+                Outgoing::V2(request) => {
                     let mut numbered = v2::NumberedAddedRequest::default();
                     numbered.number = number;
                     numbered.request = request;
@@ -493,7 +493,7 @@ mod tests {
 
     fn put(bytes: usize) -> Outgoing {
         let put = pb::PutRequest { value: vec![7; bytes].into(), ..Default::default() };
-        Outgoing::Released(pb::ClientRequest { body: Some(pb::client_request::Body::Put(put)) })
+        Outgoing::V1(pb::ClientRequest { body: Some(pb::client_request::Body::Put(put)) })
     }
 
     fn numbers(stream: &RequestStream) -> Vec<u64> {
@@ -522,7 +522,7 @@ mod tests {
     fn a_tail_reaches_the_caller_of_its_reply() {
         let stream = RequestStream::default();
         let mut released = Box::pin(stream.send(put(1), false));
-        let mut added = Box::pin(stream.send(Outgoing::Added(Bytes::new()), false));
+        let mut added = Box::pin(stream.send(Outgoing::V2(Bytes::new()), false));
         assert!(released.as_mut().now_or_never().is_none() && added.as_mut().now_or_never().is_none());
         let batch = stream.next_batch().now_or_never().flatten().unwrap();
         assert_eq!((batch.requests[0].number, batch.added[0].number), (1, 2));
@@ -539,7 +539,7 @@ mod tests {
     #[test]
     fn silence_is_not_watched_for_a_patient_caller() {
         let stream = RequestStream::default();
-        let mut patient = Box::pin(stream.send(Outgoing::Added(Bytes::new()), true));
+        let mut patient = Box::pin(stream.send(Outgoing::V2(Bytes::new()), true));
         assert!(patient.as_mut().now_or_never().is_none() && !stream.waits());
 
         let mut other = Box::pin(stream.send(put(1), false));
@@ -591,7 +591,7 @@ mod tests {
     fn a_session_whose_requester_has_gone_is_closed() {
         let stream = RequestStream::default();
         let open = pb::ClientRequest { body: Some(Ask::OpenSession(pb::OpenSessionRequest::default())) };
-        let mut asked = Box::pin(stream.send(Outgoing::Released(open), false));
+        let mut asked = Box::pin(stream.send(Outgoing::V1(open), false));
         assert!(asked.as_mut().now_or_never().is_none());
         assert_eq!(numbers(&stream), [1]);
         drop(asked);

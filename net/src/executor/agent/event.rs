@@ -17,12 +17,12 @@ pub(super) enum Event {
 
 /// What a master asks, in either package.
 pub(super) enum Call {
-    Released(Box<pb::ExecutorCall>),
+    V1(Box<pb::ExecutorCall>),
     PreDispatch(Box<v2::PreDispatchRequest>),
 }
 
 impl From<pb::executor_call::Body> for Call {
     fn from(body: pb::executor_call::Body) -> Self {
-        Self::Released(Box::new(pb::ExecutorCall { body: Some(body) }))
+        Self::V1(Box::new(pb::ExecutorCall { body: Some(body) }))
     }
 }

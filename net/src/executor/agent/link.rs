@@ -47,6 +47,6 @@ impl MasterLink for crate::Client {
     }
 
     async fn request_added(&self, request: v2::AddedRequest, timeout: Duration) -> Option<v2::FullReply> {
-        self.request_full(request.into(), timeout).await
+        self.request_with_tail(request.into(), timeout).await
     }
 }

@@ -9,6 +9,10 @@ use quorate_core::{
 use quorate_proto::{v1 as pb, v2};
 use std::{fmt::Debug, io, ops::Deref, os::fd::OwnedFd, path::Path};
 
+// A former name.
+#[doc(no_inline)]
+pub use self::TaskAttempt as FullAttempt;
+
 /// An attempt, with all that its processes are told.
 #[derive(Clone, Debug)]
 pub struct Attempt {
@@ -24,23 +28,23 @@ pub struct Attempt {
 
 /// An attempt with all options of its job, also those that `quorate.v1` has no field for. It derefs to the [`Attempt`].
 #[derive(Clone, Debug)]
-pub struct FullAttempt {
+pub struct TaskAttempt {
     /// The job as this attempt is to run it. The leader has put the attempt's ports into the environment and the health check, and
     /// `argv` is the command to run, also for a job of a registered type. The values of secrets are only in the specification.
     pub definition: v2::JobDefinition,
-    released: Attempt,
+    attempt: Attempt,
     tail: Option<v2::JobDefinition>,
 }
 
-impl FullAttempt {
+impl TaskAttempt {
     /// The attempt with the tail of its job, if that has one.
     #[must_use]
-    pub fn new(released: Attempt, tail: Option<v2::JobDefinition>) -> Self {
-        let mut definition = v2::JobDefinition::joined(released.specification.clone(), tail.as_ref());
+    pub fn new(attempt: Attempt, tail: Option<v2::JobDefinition>) -> Self {
+        let mut definition = v2::JobDefinition::joined(attempt.specification.clone(), tail.as_ref());
         // A definition leaves out the command of a registered type, because no user may say it.
-        definition.argv.clone_from(&released.specification.argv);
+        definition.argv.clone_from(&attempt.specification.argv);
 
-        Self { definition, released, tail }
+        Self { definition, attempt, tail }
     }
 
     /// What the definition has beyond the specification.
@@ -50,15 +54,15 @@ impl FullAttempt {
     }
 
     pub(super) fn set_broker(&mut self, broker: Option<BrokerAccess>) {
-        self.released.broker = broker;
+        self.attempt.broker = broker;
     }
 }
 
-impl Deref for FullAttempt {
+impl Deref for TaskAttempt {
     type Target = Attempt;
 
     fn deref(&self) -> &Attempt {
-        &self.released
+        &self.attempt
     }
 }
 
@@ -117,7 +121,7 @@ pub trait Machine: Send + Sync + 'static {
     /// definition. The default starts no attempt that has a tail.
     fn prepare_full(
         &self,
-        attempt: &FullAttempt,
+        attempt: &TaskAttempt,
     ) -> impl Future<Output = Result<Self::Workplace, ProcessEvent>> + Send {
         async move {
             if attempt.tail().is_some() {
@@ -193,7 +197,7 @@ pub trait Machine: Send + Sync + 'static {
     }
 
     /// In the new program: the guard of an attempt, with its workplace.
-    fn adopt(&self, _attempt: &FullAttempt, _output: Output) -> Option<(Self::Guard, Self::Workplace)> {
+    fn adopt(&self, _attempt: &TaskAttempt, _output: Output) -> Option<(Self::Guard, Self::Workplace)> {
         None
     }
 }

@@ -7,7 +7,7 @@ use super::{
     event::{Call, Event},
     link::MasterLink,
     logs::LogStore,
-    machine::{Attempt, Bucket, Files, FullAttempt, Machine, Order},
+    machine::{Attempt, Bucket, Files, Machine, Order, TaskAttempt},
     resources::Storage,
     roster::Roster,
     service::{Names, Service},
@@ -281,7 +281,7 @@ impl<H: Machine, M: MasterLink> Runtime<H, M> {
 
                 let key = self.last_call;
                 match call {
-                    Call::Released(call) => AgentInput::Call { key, call }.into(),
+                    Call::V1(call) => AgentInput::Call { key, call }.into(),
                     Call::PreDispatch(request) => ExecutorInput::PreDispatch { key, request },
                 }
             }
@@ -425,7 +425,7 @@ impl<H: Machine, M: MasterLink> Runtime<H, M> {
         let executor = self.agent.executor().unwrap_or(ExecutorId(0));
         let supervisor = Supervisor {
             shared: Arc::clone(&self.shared),
-            attempt: FullAttempt::new(
+            attempt: TaskAttempt::new(
                 Attempt { id: id.clone(), specification, executor, broker: None },
                 tail,
             ),

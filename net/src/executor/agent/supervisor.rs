@@ -4,7 +4,7 @@ use super::{
     broker::{Broker, Pass},
     event::Event,
     logs::LogStore,
-    machine::{FullAttempt, Guard as _, Machine, Order, Output},
+    machine::{Guard as _, Machine, Order, Output, TaskAttempt},
     roster::Roster,
 };
 use crate::shared::{
@@ -32,7 +32,7 @@ pub(super) struct Shared<H> {
 /// The supervisor of one attempt.
 pub(super) struct Supervisor<H> {
     pub(super) shared: Arc<Shared<H>>,
-    pub(super) attempt: FullAttempt,
+    pub(super) attempt: TaskAttempt,
     /// The end of the executor's lease.
     pub(super) deadline: watch::Receiver<Time>,
     /// The attempt has run before, and its output goes on.

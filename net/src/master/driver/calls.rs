@@ -21,7 +21,7 @@ use tonic::Status;
 /// A call of either package.
 #[derive(Debug)]
 pub(super) enum Outgoing {
-    Released(Box<pb::ExecutorCall>),
+    V1(Box<pb::ExecutorCall>),
     /// It is never made in `quorate.v1` instead: the attempt would run without its tail.
     PreDispatch(Box<v2::PreDispatchRequest>),
 }
@@ -59,7 +59,7 @@ pub(super) async fn call(
 
 async fn send(channel: Connection, call: Outgoing) -> Result<Reply, Status> {
     match call {
-        Outgoing::Released(call) => send_released(channel, *call).await,
+        Outgoing::V1(call) => send_v1(channel, *call).await,
         Outgoing::PreDispatch(request) => {
             let reply = ExecutorClient::new(channel).pre_dispatch(*request).await?;
             Ok(Reply::PreDispatch(reply.into_inner()))
@@ -67,7 +67,7 @@ async fn send(channel: Connection, call: Outgoing) -> Result<Reply, Status> {
     }
 }
 
-async fn send_released(channel: Connection, call: pb::ExecutorCall) -> Result<Reply, Status> {
+async fn send_v1(channel: Connection, call: pb::ExecutorCall) -> Result<Reply, Status> {
     let mut client = executor(channel);
     match call.body {
         Some(Call::PreDispatch(request)) => {

@@ -155,11 +155,11 @@ impl NodeHandle {
         caller: Option<Arc<pb::Caller>>,
         request: pb::ClientRequest,
     ) -> Result<pb::ClientReply, Refused> {
-        Ok(self.request_full(caller, request.into()).await?.0)
+        Ok(self.request_with_tail(caller, request.into()).await?.0)
     }
 
     /// Like [`request_as`](Self::request_as), for a request of either package. The reply comes with its tail.
-    pub(crate) async fn request_full(
+    pub(crate) async fn request_with_tail(
         &self,
         caller: Option<Arc<pb::Caller>>,
         request: Asked,

@@ -239,18 +239,18 @@ impl Driver {
     fn take(&mut self, work: Work) {
         match work {
             Work::Input(input) => self.feed(input.into()),
-            Work::AddedPeer(envelope) => self.feed(NodeInput::Peer(envelope)),
+            Work::PeerV2(envelope) => self.feed(NodeInput::Peer(envelope)),
             Work::Request { key, caller, request, reply } => {
                 // The client may have gone while the request waited in its queue.
                 if !reply.is_closed() {
                     self.pending.insert(key, reply);
                     self.feed(match (request, caller) {
-                        (Asked::Released(request), Some(caller)) => {
+                        (Asked::V1(request), Some(caller)) => {
                             log_lines::asked(&caller, &request);
                             Input::RequestAs { key, caller, request }.into()
                         }
-                        (Asked::Released(request), None) => Input::Request { key, request }.into(),
-                        (Asked::Added(request), caller) => NodeInput::Request(key, caller, request),
+                        (Asked::V1(request), None) => Input::Request { key, request }.into(),
+                        (Asked::V2(request), caller) => NodeInput::Request(key, caller, request),
                     });
                 }
             }
@@ -353,7 +353,7 @@ impl Driver {
         match output {
             NodeOutput::Released(output) => self.carry_out_released(output),
             NodeOutput::Send { to, lane, envelope, .. } => {
-                self.outlets.peers.push(to, lane, PeerMessage::Added(envelope));
+                self.outlets.peers.push(to, lane, PeerMessage::V2(envelope));
             }
             NodeOutput::Reply { key, reply, tail, .. } => self.reply(key, reply, Some(tail)),
             NodeOutput::PreDispatch { key, address, request, .. } => {
@@ -368,7 +368,7 @@ impl Driver {
     fn carry_out_released(&mut self, output: Output) {
         match output {
             Output::Send { to, lane, envelope } => {
-                self.outlets.peers.push(to, lane, PeerMessage::Released(*envelope));
+                self.outlets.peers.push(to, lane, PeerMessage::V1(*envelope));
             }
             // If the writer has ended, its error is already in the queue; no write may follow.
             Output::Write(write) => drop(self.outlets.writes.send(write)),
@@ -382,7 +382,7 @@ impl Driver {
             Output::LoadSnapshot { at } => self.snapshot(SnapshotWork::Load { at }),
             Output::DropState(state) => self.given_up.push(state),
             Output::Reply { key, reply } => self.reply(key, reply, None),
-            Output::Call { key, address, call } => self.call(key, address, Outgoing::Released(call)),
+            Output::Call { key, address, call } => self.call(key, address, Outgoing::V1(call)),
             Output::Changed { index, jobs } => {
                 let _ = self.outlets.changes.send(Change { index, jobs: jobs.into() });
             }

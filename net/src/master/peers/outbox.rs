@@ -239,11 +239,11 @@ mod tests {
     }
 
     #[test]
-    fn added_messages_count_against_the_limits_of_a_lane_and_of_a_batch() {
+    fn v2_messages_count_against_the_limits_of_a_lane_and_of_a_batch() {
         let added = |term, bytes| {
             let mut envelope = Box::<v2::Envelope>::default();
             envelope.head = append(term, bytes).head().cloned();
-            PeerMessage::Added(envelope)
+            PeerMessage::V2(envelope)
         };
 
         let outbox = Outbox::with_limits(100, 250);

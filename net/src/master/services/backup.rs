@@ -134,10 +134,7 @@ async fn finish(is_whole: oneshot::Receiver<bool>, recorder: Option<Api>) -> Res
     }
 
     if let Some(api) = recorder
-        && !matches!(
-            timeout(CALL_TIMEOUT, api.ask_added(v2::NoteBackupRequest::default())).await,
-            Some(Ok(_))
-        )
+        && !matches!(timeout(CALL_TIMEOUT, api.ask_v2(v2::NoteBackupRequest::default())).await, Some(Ok(_)))
     {
         tracing::warn!("a backup is whole, but the cluster could not be told of it");
     }

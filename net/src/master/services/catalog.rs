@@ -18,34 +18,34 @@ use tonic::{Request, Response, Status};
 
 #[tonic::async_trait]
 impl Participants for Api {
-    unary!(added join, v2::JoinRequest);
-    unary!(added heartbeat, v2::ParticipantHeartbeatRequest);
+    unary!(v2 join, v2::JoinRequest);
+    unary!(v2 heartbeat, v2::ParticipantHeartbeatRequest);
 }
 
 #[tonic::async_trait]
 impl Ticks for Api {
-    unary!(added get, v2::GetTicksRequest);
-    unary!(added configure, v2::ConfigureTicksRequest);
+    unary!(v2 get, v2::GetTicksRequest);
+    unary!(v2 configure, v2::ConfigureTicksRequest);
 }
 
 #[tonic::async_trait]
 impl Channels for Api {
-    unary!(added report, v2::ReportChannelRequest);
-    unary!(added list, v2::ListChannelsRequest);
+    unary!(v2 report, v2::ReportChannelRequest);
+    unary!(v2 list, v2::ListChannelsRequest);
 }
 
 #[tonic::async_trait]
 impl QueryNodes for Api {
-    unary!(added report, v2::ReportCopiesRequest);
-    unary!(added list, v2::ListQueryNodesRequest);
-    unary!(added drain, v2::DrainQueryNodeRequest);
+    unary!(v2 report, v2::ReportCopiesRequest);
+    unary!(v2 list, v2::ListQueryNodesRequest);
+    unary!(v2 drain, v2::DrainQueryNodeRequest);
 }
 
 #[tonic::async_trait]
 impl Routes for Api {
     type WatchStream = BoxStream<v2::RoutesReply>;
 
-    unary!(added get, v2::GetRoutesRequest);
+    unary!(v2 get, v2::GetRoutesRequest);
 
     async fn watch(
         &self,
@@ -53,7 +53,7 @@ impl Routes for Api {
     ) -> Result<Response<Self::WatchStream>, Status> {
         let api = self.of(&request);
         let request = request.into_inner();
-        let (_, first) = api.ask_added(request.clone()).await?;
+        let (_, first) = api.ask_v2(request.clone()).await?;
 
         let later =
             stream::try_unfold((api, request, first.clone()), |(api, mut request, last)| async move {
@@ -81,7 +81,7 @@ async fn next_routes(
             rt::sleep(CATALOG_POLL).await;
         }
 
-        let (_, next) = api.ask_added(request.clone()).await?;
+        let (_, next) = api.ask_v2(request.clone()).await?;
         let has_news =
             !next.routes.is_empty() || (next.reset && next.complete) || owners(&next) != owners(last);
         if has_news || last.more || Instant::now() >= refresh {
@@ -120,12 +120,12 @@ impl Collections for Api {
         &self,
         request: Request<v2::DescribeRequest>,
     ) -> Result<Response<v2::Description>, Status> {
-        self.answer_added(request.map(whole)).await
+        self.answer_v2(request.map(whole)).await
     }
 
-    unary!(added describe_partition, v2::DescribePartitionRequest);
-    unary!(added load, v2::LoadRequest);
-    unary!(added release, v2::ReleaseRequest);
+    unary!(v2 describe_partition, v2::DescribePartitionRequest);
+    unary!(v2 load, v2::LoadRequest);
+    unary!(v2 release, v2::ReleaseRequest);
 
     async fn watch(
         &self,
@@ -133,7 +133,7 @@ impl Collections for Api {
     ) -> Result<Response<Self::WatchStream>, Status> {
         let api = self.of(&request);
         let request = whole(request.into_inner());
-        let (_, first) = api.ask_added(request.clone()).await?;
+        let (_, first) = api.ask_v2(request.clone()).await?;
 
         let later = stream::try_unfold((api, request, first.clone()), |(api, request, last)| async move {
             let next = next_description(&api, &request, &last).await?;
@@ -152,7 +152,7 @@ async fn next_description(
     let refresh = Instant::now() + STATISTICS_REFRESH;
     loop {
         rt::sleep(STATISTICS_POLL).await;
-        let (_, next) = api.ask_added(request.clone()).await?;
+        let (_, next) = api.ask_v2(request.clone()).await?;
         if next != *last || Instant::now() >= refresh {
             return Ok(next);
         }
@@ -161,11 +161,11 @@ async fn next_description(
 
 #[tonic::async_trait]
 impl Segments for Api {
-    unary!(added get, v2::GetSegmentRequest);
-    unary!(added replace, v2::ReplaceSegmentsRequest);
-    unary!(added delete, v2::DeleteSegmentRequest);
-    unary!(added list_garbage, v2::ListGarbageRequest);
-    unary!(added forget_garbage, v2::ForgetGarbageRequest);
+    unary!(v2 get, v2::GetSegmentRequest);
+    unary!(v2 replace, v2::ReplaceSegmentsRequest);
+    unary!(v2 delete, v2::DeleteSegmentRequest);
+    unary!(v2 list_garbage, v2::ListGarbageRequest);
+    unary!(v2 forget_garbage, v2::ForgetGarbageRequest);
 
     async fn flush(&self, request: Request<v2::FlushRequest>) -> Result<Response<v2::Description>, Status> {
         let api = self.of(&request);
@@ -182,12 +182,12 @@ impl Segments for Api {
             collection: collection.clone(),
             name: partition.clone()
         });
-        let before = api.ask_added(describe.clone()).await?.1.statistics.unwrap_or_default();
+        let before = api.ask_v2(describe.clone()).await?.1.statistics.unwrap_or_default();
         let seal = pb::SealSegmentsRequest { collection, partition };
         while api.ask(seal.clone()).await?.1.more {}
 
         loop {
-            let (index, description) = api.ask_added(describe.clone()).await?;
+            let (index, description) = api.ask_v2(describe.clone()).await?;
             let now = description.statistics.unwrap_or_default();
             if now.has_flushed(&before) {
                 return Ok(response_at(index, description));

@@ -15,7 +15,7 @@ impl Fleet for Api {
         &self,
         request: Request<pb::ListExecutorsRequest>,
     ) -> Result<Response<v2::ListExecutorsReply>, Status> {
-        let answer = self.answer_full::<pb::ListExecutorsRequest>(request.map(Asked::released)).await?;
+        let answer = self.answer_with_tail::<pb::ListExecutorsRequest>(request.map(Asked::v1)).await?;
         Ok(answer.map(|(page, tail)| {
             let mut reply = v2::ListExecutorsReply::default();
             reply.page = Some(page);
@@ -28,7 +28,7 @@ impl Fleet for Api {
         &self,
         request: Request<pb::GetExecutorRequest>,
     ) -> Result<Response<v2::ExecutorStatus>, Status> {
-        let answer = self.answer_full::<pb::GetExecutorRequest>(request.map(Asked::released)).await?;
+        let answer = self.answer_with_tail::<pb::GetExecutorRequest>(request.map(Asked::v1)).await?;
 
         Ok(answer.map(|(status, tail)| {
             let mut reply = v2::ExecutorStatus::default();
@@ -41,14 +41,14 @@ impl Fleet for Api {
 
 #[tonic::async_trait]
 impl Jobs for Api {
-    unary!(added get_version, v2::GetVersionRequest);
+    unary!(v2 get_version, v2::GetVersionRequest);
 
     async fn get(&self, request: Request<v2::GetJobRequest>) -> Result<Response<v2::Job>, Status> {
         let request = request.map(|v2::GetJobRequest { id, tasks, from_task, limit, stale, .. }| {
-            Asked::released(pb::GetJobRequest { id, tasks, from_task, limit, stale })
+            Asked::v1(pb::GetJobRequest { id, tasks, from_task, limit, stale })
         });
 
-        let answer = self.answer_full::<pb::GetJobRequest>(request).await?;
+        let answer = self.answer_with_tail::<pb::GetJobRequest>(request).await?;
         Ok(answer.map(|(status, tail)| v2::Job::new(status, &tail)))
     }
 
@@ -57,10 +57,10 @@ impl Jobs for Api {
         request: Request<v2::ListJobsRequest>,
     ) -> Result<Response<v2::ListJobsReply>, Status> {
         let request = request.map(|v2::ListJobsRequest { after, limit, state, .. }| {
-            Asked::released(pb::ListJobsRequest { after, limit, state, ..Default::default() })
+            Asked::v1(pb::ListJobsRequest { after, limit, state, ..Default::default() })
         });
 
-        let answer = self.answer_full::<pb::ListJobsRequest>(request).await?;
+        let answer = self.answer_with_tail::<pb::ListJobsRequest>(request).await?;
         Ok(answer.map(|(page, tail)| {
             let mut reply = v2::ListJobsReply::default();
             reply.jobs = page.jobs.into_iter().map(|status| v2::Job::new(status, &tail)).collect();
@@ -71,12 +71,12 @@ impl Jobs for Api {
     }
 
     async fn plan(&self, request: Request<v2::PlanJobRequest>) -> Result<Response<v2::PlanJobReply>, Status> {
-        let answer = self.answer_full::<pb::PlanJobRequest>(request.map(Asked::added)).await?;
+        let answer = self.answer_with_tail::<pb::PlanJobRequest>(request.map(Asked::v2)).await?;
         Ok(answer.map(|(plan, tail)| v2::PlanJobReply::new(plan, &tail)))
     }
 
     async fn apply(&self, request: Request<v2::ApplyJobRequest>) -> Result<Response<v2::JobChange>, Status> {
-        let answer = self.answer_full::<pb::ApplyJobRequest>(request.map(Asked::added)).await?;
+        let answer = self.answer_with_tail::<pb::ApplyJobRequest>(request.map(Asked::v2)).await?;
         Ok(answer.map(|(change, _)| change.into()))
     }
 }

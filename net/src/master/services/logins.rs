@@ -100,7 +100,7 @@ impl v2::logins_server::Logins for Logins {
         let mut end = v2::EndLoginRequest::default();
         end.user.clone_from(&user);
         end.login = login;
-        let (_, done) = self.api.as_master().ask_added(end).await?;
+        let (_, done) = self.api.as_master().ask_v2(end).await?;
         audit(&pb::Caller { user, ..self.api.of(&request).caller().clone() }, "log out", None, None);
 
         // So that at least this master refuses the token's very next call.

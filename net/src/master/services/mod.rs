@@ -59,7 +59,7 @@ use crate::{
 use futures::{Stream, future::BoxFuture};
 use quorate_core::{node::Refused, state::NOBODY, throttle::Traffic};
 use quorate_proto::{
-    calls::{AddedCall, Call},
+    calls::{Call, CallV2},
     v1 as pb, v2,
 };
 use std::{pin::Pin, sync::Arc};
@@ -143,7 +143,7 @@ impl Api {
     fn forward(&self, request: Asked) -> impl Future<Output = Result<NodeReply, Status>> + Send {
         async move {
             let id = request.request_id();
-            let answer = self.node.request_full(self.caller.clone(), request).await;
+            let answer = self.node.request_with_tail(self.caller.clone(), request).await;
             let (reply, tail) = answer.map_err(|refused| status_of(&refused.refusal))?;
             Ok(NodeReply { id, reply, tail })
         }
@@ -151,24 +151,24 @@ impl Api {
 
     /// Sends a request to the node. Returns the reply and the log index at which it is valid.
     async fn ask<C: Call>(&self, request: C) -> Result<(u64, C::Reply), Status> {
-        let (index, answer, _) = self.forward(Asked::released(request)).await?.into_v1::<C>()?;
+        let (index, answer, _) = self.forward(Asked::v1(request)).await?.into_v1::<C>()?;
         Ok((index, answer))
     }
 
     /// Like [`ask`](Self::ask), for a request of either package that gets the same reply as `C`. It also returns the tail.
-    async fn ask_full<C: Call>(&self, request: Asked) -> Result<(u64, C::Reply, Tail), Status> {
+    async fn ask_with_tail<C: Call>(&self, request: Asked) -> Result<(u64, C::Reply, Tail), Status> {
         self.forward(request).await?.into_v1::<C>()
     }
 
     /// Like [`ask`](Self::ask), for a request of `quorate.v2` with a reply of its own.
-    async fn ask_added<C: AddedCall>(&self, request: C) -> Result<(u64, C::Reply), Status> {
-        self.forward(Asked::added(request)).await?.into_v2::<C>()
+    async fn ask_v2<C: CallV2>(&self, request: C) -> Result<(u64, C::Reply), Status> {
+        self.forward(Asked::v2(request)).await?.into_v2::<C>()
     }
 
-    /// Like [`ask_added`](Self::ask_added), for a method that only forwards its request.
-    fn answer_added<C: AddedCall>(&self, request: Request<C>) -> Responding<C::Reply> {
+    /// Like [`ask_v2`](Self::ask_v2), for a method that only forwards its request.
+    fn answer_v2<C: CallV2>(&self, request: Request<C>) -> Responding<C::Reply> {
         let api = self.of(&request);
-        let request = Asked::added(request.into_inner());
+        let request = Asked::v2(request.into_inner());
 
         Box::pin(async move {
             let (index, answer) = api.forward(request).await?.into_v2::<C>()?;
@@ -179,7 +179,7 @@ impl Api {
     /// Like [`ask`](Self::ask), for a method that only forwards its request.
     fn answer<C: Call>(&self, request: Request<C>) -> Responding<C::Reply> {
         let api = self.of(&request);
-        let request = Asked::released(request.into_inner());
+        let request = Asked::v1(request.into_inner());
 
         Box::pin(async move {
             let (index, answer, _) = api.forward(request).await?.into_v1::<C>()?;
@@ -187,12 +187,12 @@ impl Api {
         })
     }
 
-    /// Like [`answer`](Self::answer), by [`ask_full`](Self::ask_full).
-    async fn answer_full<C: Call>(
+    /// Like [`answer`](Self::answer), by [`ask_with_tail`](Self::ask_with_tail).
+    async fn answer_with_tail<C: Call>(
         &self,
         request: Request<Asked>,
     ) -> Result<Response<(C::Reply, Box<v2::ReplyTail>)>, Status> {
-        let (index, answer, tail) = self.of(&request).ask_full::<C>(request.into_inner()).await?;
+        let (index, answer, tail) = self.of(&request).ask_with_tail::<C>(request.into_inner()).await?;
         Ok(response_at(index, (answer, tail.unwrap_or_default())))
     }
 }
@@ -212,7 +212,7 @@ impl NodeReply {
         }
     }
 
-    fn into_v2<C: AddedCall>(self) -> Result<(u64, C::Reply), Status> {
+    fn into_v2<C: CallV2>(self) -> Result<(u64, C::Reply), Status> {
         let index = self.reply.index;
         match C::reply(v2::FullReply::new(self.reply, *self.tail.unwrap_or_default())) {
             Some(answer) => Ok((index, answer)),
@@ -260,8 +260,8 @@ macro_rules! unary {
     ($name:ident, $request:ty) => {
         unary!($name, $request, Call, answer);
     };
-    (added $name:ident, $request:ty) => {
-        unary!($name, $request, AddedCall, answer_added);
+    (v2 $name:ident, $request:ty) => {
+        unary!($name, $request, CallV2, answer_v2);
     };
     ($name:ident, $request:ty, $call:ident, $answer:ident) => {
         fn $name<'life0, 'async_trait>(

@@ -242,8 +242,8 @@ mod tests {
         let mut added = Box::<v2::Envelope>::default();
         added.head = Some(envelope.clone());
 
-        let [released, added] = [envelope.clone().into(), PeerMessage::Added(added)]
-            .map(|it| check(&it, &me, Some(ClusterId(6))));
+        let [released, added] =
+            [envelope.clone().into(), PeerMessage::V2(added)].map(|it| check(&it, &me, Some(ClusterId(6))));
         assert_eq!(released.as_ref().map_err(Status::code), added.as_ref().map_err(Status::code));
         released
     }

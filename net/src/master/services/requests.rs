@@ -99,17 +99,17 @@ struct Numbered {
 }
 
 impl Numbered {
-    fn released(pb::NumberedRequest { number, request }: pb::NumberedRequest) -> Self {
+    fn v1(pb::NumberedRequest { number, request }: pb::NumberedRequest) -> Self {
         Self { number, request: request.unwrap_or_default().into(), to_check: None }
     }
 
-    fn added(
+    fn v2(
         v2::NumberedAddedRequest { number, request: bytes, .. }: v2::NumberedAddedRequest,
     ) -> Result<Self, Status> {
         let request = v2::AddedRequest::decode(bytes.clone()).map_err(|error| {
             Status::invalid_argument(format!("request {number} is no AddedRequest: {error}"))
         })?;
-        let request = Asked::added(request);
+        let request = Asked::v2(request);
 
         // A heartbeat only reports. To refuse that of a newer program would end its lease.
         let to_check = (request_lane(&request) != InputLane::KeepAlive).then_some(bytes);
@@ -118,7 +118,7 @@ impl Numbered {
 
     /// Refuses what no client may ask for, and what this program does not understand.
     fn check(&self) -> Result<(), Refused> {
-        if let Asked::Released(request) = &self.request
+        if let Asked::V1(request) = &self.request
             && let Some(Ask::RaiseAlarm(_) | Ask::ClearAlarm(_)) = request.body
         {
             return Err(
@@ -127,7 +127,7 @@ impl Numbered {
         }
 
         if let Some(bytes) = &self.to_check {
-            unknown_fields::refuse_added(bytes)?;
+            unknown_fields::refuse_v2(bytes)?;
         }
         Ok(())
     }
@@ -184,7 +184,7 @@ async fn receive(
             ));
         }
 
-        let added: Vec<_> = match added.into_iter().map(Numbered::added).collect() {
+        let added: Vec<_> = match added.into_iter().map(Numbered::v2).collect() {
             Ok(added) => added,
             Err(status) => break status,
         };
@@ -198,7 +198,7 @@ async fn receive(
             },
         }
 
-        for request in requests.into_iter().map(Numbered::released).chain(added) {
+        for request in requests.into_iter().map(Numbered::v1).chain(added) {
             // A caller that is out of memory waits until answers of this stream are read. With no open request here it goes on:
             // it might otherwise wait for other streams that wait as well.
             while open.api.quota.as_ref().is_some_and(|quota| quota.is_full()) && !lock(&open.keys).is_empty()

@@ -21,7 +21,7 @@ impl v2::sources_server::Sources for Api {
         &self,
         request: Request<pb::ListSourcesRequest>,
     ) -> Result<Response<v2::ListSourcesReply>, Status> {
-        let answer = self.answer_full::<pb::ListSourcesRequest>(request.map(Asked::released)).await?;
+        let answer = self.answer_with_tail::<pb::ListSourcesRequest>(request.map(Asked::v1)).await?;
 
         Ok(answer.map(|(pb::ListSourcesReply { sources, more }, tail)| {
             let subtasks = sources.iter().flat_map(|status| &status.subtasks);
@@ -38,7 +38,7 @@ impl v2::sources_server::Sources for Api {
         &self,
         request: Request<v2::SkipRequest>,
     ) -> Result<Response<pb::ChangeSourcesReply>, Status> {
-        let answer = self.answer_full::<pb::ChangeSourcesRequest>(request.map(Asked::added)).await?;
+        let answer = self.answer_with_tail::<pb::ChangeSourcesRequest>(request.map(Asked::v2)).await?;
         Ok(answer.map(|(reply, _)| reply))
     }
 }

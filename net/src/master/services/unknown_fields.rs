@@ -23,7 +23,7 @@ pub(super) fn refuse(kind: MessageDescriptor, request: &Bytes) -> Result<(), Ref
 }
 
 /// Like [`refuse`], for an `AddedRequest`.
-pub(super) fn refuse_added(request: &Bytes) -> Result<(), Refusal> {
+pub(super) fn refuse_v2(request: &Bytes) -> Result<(), Refusal> {
     refuse(POOL.get_message_by_name("quorate.v2.AddedRequest").expect(COMPILED), request)
 }
 

@@ -1,9 +1,9 @@
-//! What a recorder gets that was written before there were added inputs.
+//! What a recorder gets that was written for [`Input`] alone.
 
 use quorate_core::{Input, contract::NodeInput};
 use std::borrow::Cow;
 
-/// The released input that has the same effect on a node of feature level 9, which lowers an added request in the same way.
+/// The released input that has the same effect on a node of feature level 9, which lowers a request of `quorate.v2` in the same way.
 pub(super) fn released_input(input: &NodeInput) -> Cow<'_, Input> {
     if let NodeInput::Released(input) = input {
         return Cow::Borrowed(input);

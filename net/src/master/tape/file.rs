@@ -1,6 +1,6 @@
 //! The file in which a server records its tape.
 
-use super::{Recording, TapeSource, record_full};
+use super::{Recording, TapeSource, start_recording};
 use crate::shared::limits::TAPE_FILES;
 use quorate_core::tape::StartRef;
 use std::{
@@ -59,7 +59,7 @@ impl FileTape {
 
 impl TapeSource for FileTape {
     fn begin(self: Box<Self>, start: &StartRef<'_>) -> io::Result<Recording> {
-        record_full(Box::new(self.file), self.path, self.limit, start)
+        start_recording(Box::new(self.file), self.path, self.limit, start)
     }
 
     fn is_full(&self) -> bool {

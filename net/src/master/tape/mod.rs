@@ -3,12 +3,16 @@
 mod compat;
 #[cfg(not(madsim))]
 mod file;
-mod recorder;
+pub(crate) mod recorder;
 
 #[cfg(not(madsim))]
 pub use file::{FileTape, TapeOptions};
 #[doc(hidden)]
-pub use recorder::{record, record_full};
+pub use recorder::start_recording;
+
+// What earlier releases offered in its place.
+#[doc(hidden)]
+pub use {crate::released::record, recorder::start_recording as record_full};
 
 use crate::shared::rt::Finished;
 use core::fmt::Debug;

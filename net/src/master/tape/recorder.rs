@@ -85,26 +85,14 @@ struct Taken {
 }
 
 /// Takes the bytes of a tape.
-type Put = Box<dyn FnMut(&[u8]) + Send>;
+pub(crate) type Put = Box<dyn FnMut(&[u8]) + Send>;
 
-/// Begins a tape in `file`, which the server's log calls `path`. The recording ends before it exceeds `limit` bytes.
+/// Begins a tape in `file`, which the server's log calls `path`. The recording ends before it exceeds `limit`
+/// bytes. The source of the tape must return `true` from [`is_full`](super::TapeSource::is_full).
 ///
 /// # Errors
 /// The system cannot start a thread.
-pub fn record(
-    file: Box<dyn Write + Send>,
-    path: PathBuf,
-    limit: u64,
-    start: &StartRef<'_>,
-) -> io::Result<Recording> {
-    begin(file, path, limit, |put| TapeWriter::begin(put, start))
-}
-
-/// Like [`record`], for a source that [is full](super::TapeSource::is_full).
-///
-/// # Errors
-/// The system cannot start a thread.
-pub fn record_full(
+pub fn start_recording(
     file: Box<dyn Write + Send>,
     path: PathBuf,
     limit: u64,
@@ -113,7 +101,8 @@ pub fn record_full(
     begin(file, path, limit, |put| TapeWriter::begin_full(put, start))
 }
 
-fn begin(
+/// Like [`start_recording`], with the function that writes the start of the tape.
+pub(crate) fn begin(
     file: Box<dyn Write + Send>,
     path: PathBuf,
     limit: u64,

@@ -7,7 +7,7 @@ use mysql_async::binlog::{
     BinlogVersion,
     events::{Event, FormatDescriptionEvent},
 };
-use quorate_net::worker::{FullWorkerError, Position, Record, WorkerError};
+use quorate_net::worker::{Position, Record, UnitError, WorkerError};
 use quorate_proto::v1 as pb;
 
 /// The collations of the character sets that the reader decodes without asking the server.
@@ -52,6 +52,6 @@ pub fn binlog_records(
     };
 
     let error =
-        read.now_or_never().expect("the reader waits for nothing").err().map(FullWorkerError::into_released);
+        read.now_or_never().expect("the reader waits for nothing").err().map(UnitError::into_released);
     (std::iter::from_fn(|| receiver.try_recv().ok()?.ok()).collect(), error)
 }

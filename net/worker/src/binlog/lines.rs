@@ -10,10 +10,10 @@ use super::{
     value::{Cell, binary, hex},
     variables::Variables,
 };
-use crate::{FullOutcome, Outcome, Position, Record, Sender};
+use crate::{Outcome, Position, Record, Sender, UnitOutcome};
 use mysql_async::binlog::events::QueryEvent;
 use quorate_migration::error::CAN_BE_SKIPPED;
-use quorate_net::worker::{FullWorkerError, WorkerError};
+use quorate_net::worker::{UnitError, WorkerError};
 use serde_json::{Map, Value, json};
 use std::sync::Arc;
 
@@ -44,7 +44,7 @@ impl Lines {
 }
 
 impl Output for Lines {
-    type Error = FullWorkerError;
+    type Error = UnitError;
 
     async fn rows(
         &mut self,
@@ -92,13 +92,13 @@ impl Output for Lines {
     }
 
     /// Fails if the transaction cannot be copied, unless an operator has said to skip it.
-    async fn finish(&mut self, begun: &Position, end: Position, problem: Option<String>) -> FullOutcome {
+    async fn finish(&mut self, begun: &Position, end: Position, problem: Option<String>) -> UnitOutcome {
         let mut bytes = std::mem::take(&mut self.bytes);
 
         if let Some(why) = problem {
             let begun = begun.to_string();
             if self.skip.as_ref() != Some(&begun) {
-                return Err(FullWorkerError::AtTransaction(format!(
+                return Err(UnitError::AtTransaction(format!(
                     "the transaction at {begun} cannot be copied: {why}; {CAN_BE_SKIPPED}"
                 )));
             }

@@ -21,7 +21,7 @@ pub(super) mod variables;
 pub(super) use lines::skipped;
 
 use super::{
-    FullOutcome, Outcome, Position, Sender,
+    Outcome, Position, Sender, UnitOutcome,
     mysql::{FIRST_OFFSET, Flavor, Log, Server},
 };
 use charsets::Charsets;
@@ -90,7 +90,7 @@ pub(super) async fn follow(
     from: Position,
     skip: Option<String>,
     sender: Sender,
-) -> FullOutcome {
+) -> UnitOutcome {
     let (log, begun) = server.log(&from).await?;
     read(server, log, begun, Lines::new(sender, skip)).await
 }

@@ -37,7 +37,7 @@ pub use sql::is_word;
 pub use verify::{TableReport, Verdict, verify};
 
 use super::{
-    FullOutcome, config,
+    UnitOutcome, config,
     endpoint::{Endpoint, to_worker},
     mysql::Server,
     order,
@@ -56,7 +56,7 @@ use quorate_migration::{
     subtask::{Mode, Subtask},
     task::{Instance, Precondition, Task},
 };
-use quorate_net::worker::{FullWorkerError, Unit, WorkerError};
+use quorate_net::worker::{Unit, UnitError, WorkerError};
 use quorate_proto::v1 as pb;
 use session::Session;
 use siphasher::sip::SipHasher13;
@@ -265,7 +265,7 @@ impl Servers for Databases {
 }
 
 /// Runs a subtask whose target is a database, until it is told to stop.
-pub(super) async fn run(unit: &Unit, upstream: Upstream, assigned: &pb::Subtask) -> FullOutcome {
+pub(super) async fn run(unit: &Unit, upstream: Upstream, assigned: &pb::Subtask) -> UnitOutcome {
     let (task, options) = config::task(assigned)?;
     let Upstream::Mysql(server) = upstream else {
         return Err(WorkerError::Lasting("its source is a file, and its target a database".to_owned()).into());
@@ -320,7 +320,7 @@ pub(super) async fn run(unit: &Unit, upstream: Upstream, assigned: &pb::Subtask)
 
     match ended {
         Ok(()) => Ok(()),
-        Err(Error::Permanent(why)) if meter.is_at_transaction() => Err(FullWorkerError::AtTransaction(why)),
+        Err(Error::Permanent(why)) if meter.is_at_transaction() => Err(UnitError::AtTransaction(why)),
         Err(error) => Err(to_worker(error).into()),
     }
 }

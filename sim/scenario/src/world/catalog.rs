@@ -30,10 +30,7 @@ impl Cluster {
         for segments in parts(wanted.segments.into(), DEMANDS as u64 * DEMANDED_SEGMENTS) {
             self.flush_segments(&collection, segments)?;
         }
-        self.call_added(message!(v2::LoadRequest {
-            collection: collection.name,
-            replicas: wanted.replicas
-        }))?;
+        self.call_v2(message!(v2::LoadRequest { collection: collection.name, replicas: wanted.replicas }))?;
         Ok(())
     }
 

@@ -227,7 +227,7 @@ impl Cluster {
                 definition: Some(job.definition.clone())
             });
             let reply = self
-                .ask_added(request.into())
+                .ask_v2(request.into())
                 .map_err(|refusal| format!("{}: {}", job.place, refusal.message))?;
             let change = reply
                 .into_parts()

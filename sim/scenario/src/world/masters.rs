@@ -10,7 +10,7 @@ use quorate_core::{
     types::{CallKey, RequestKey},
 };
 use quorate_proto::{
-    calls::{AddedCall, Call},
+    calls::{Call, CallV2},
     v1::{self as pb, client_reply::Body as Reply, client_request::Body as Request},
     v2,
 };
@@ -124,8 +124,8 @@ impl Cluster {
     }
 
     /// Makes a request of `quorate.v2`.
-    pub(super) fn call_added<C: AddedCall>(&mut self, request: C) -> Result<C::Reply, pb::Refusal> {
-        Ok(C::reply(self.ask_added(request.into())?).expect(FITS))
+    pub(super) fn call_v2<C: CallV2>(&mut self, request: C) -> Result<C::Reply, pb::Refusal> {
+        Ok(C::reply(self.ask_v2(request.into())?).expect(FITS))
     }
 
     pub(super) fn ask(&mut self, mut request: Request) -> Result<Reply, pb::Refusal> {
@@ -136,7 +136,7 @@ impl Cluster {
         Ok(reply.body.expect(FITS))
     }
 
-    pub(super) fn ask_added(&mut self, mut request: v2::AddedRequest) -> Result<v2::FullReply, pb::Refusal> {
+    pub(super) fn ask_v2(&mut self, mut request: v2::AddedRequest) -> Result<v2::FullReply, pb::Refusal> {
         let session = self.identify(request.id_field_mut())?;
         self.answer(session, |key| NodeInput::Request(key, None, Box::new(request)))
     }

@@ -70,13 +70,13 @@ impl Cluster {
 
         match participant.id {
             None if is_drained => {}
-            None => self.participants[at].id = Some(self.call_added(participant.join.clone())?.id),
+            None => self.participants[at].id = Some(self.call_v2(participant.join.clone())?.id),
             Some(id) if is_drained && is_writer => {
                 self.call(pb::RemoveParticipantRequest { request_id: None, id, stopped: true })?;
                 self.forget_holdings(at);
             }
             Some(id) if is_drained != participant.is_draining => {
-                self.call_added(message!(v2::DrainQueryNodeRequest { participant: id, undo: !is_drained }))?;
+                self.call_v2(message!(v2::DrainQueryNodeRequest { participant: id, undo: !is_drained }))?;
                 self.participants[at].is_draining = is_drained;
             }
             Some(id) => self.beat(at, id)?,
@@ -87,8 +87,8 @@ impl Cluster {
     fn beat(&mut self, at: usize, id: u64) -> Result<(), pb::Refusal> {
         let owned = self.participants[at].channels.iter();
         let channels = owned.map(|owned| message!(v2::ChannelProgress { ownership: Some(*owned) })).collect();
-        let orders = self
-            .call_added(message!(v2::ParticipantHeartbeatRequest { participant: id, channels: channels }))?;
+        let orders =
+            self.call_v2(message!(v2::ParticipantHeartbeatRequest { participant: id, channels: channels }))?;
 
         let participant = &mut self.participants[at];
         self.holdings_changed |= participant.leased_until <= self.now.time;
@@ -104,7 +104,7 @@ impl Cluster {
         }
         if !loaded.is_empty() || !orders.release.is_empty() {
             self.holdings_changed = true;
-            self.call_added(message!(v2::ReportCopiesRequest {
+            self.call_v2(message!(v2::ReportCopiesRequest {
                 participant: id,
                 loaded: loaded,
                 released: orders.release

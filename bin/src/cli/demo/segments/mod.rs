@@ -91,7 +91,7 @@ pub(super) async fn play(
         [processes.spawn(process(VICTIMS[0]).write()), processes.spawn(process(VICTIMS[1]).serve())];
     processes.spawn(process("writer-2").write());
     processes.spawn(process("query-2").serve());
-    cluster.call_added(message!(v2::LoadRequest { collection: COLLECTION.to_owned() })).await?;
+    cluster.call_v2(message!(v2::LoadRequest { collection: COLLECTION.to_owned() })).await?;
 
     let routes = Routes::new(COLLECTION.to_owned());
     let mut story =
@@ -223,7 +223,7 @@ impl Story<'_> {
             pb::ListSegmentsRequest { collection: self.collection, limit: 1_000, ..Default::default() };
         let segments = self.cluster.call(request).await?.segments;
         self.cluster.follow_routes(&mut self.routes).await?;
-        self.nodes = self.cluster.call_added(v2::ListQueryNodesRequest::default()).await?.nodes;
+        self.nodes = self.cluster.call_v2(v2::ListQueryNodesRequest::default()).await?.nodes;
 
         let mut lines = vec![String::new()];
         for (number, channel) in self.routes.channels().iter().enumerate() {

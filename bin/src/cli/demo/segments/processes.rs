@@ -46,7 +46,7 @@ impl Process {
             ttl_ms: LEASE_MS,
             memory_bytes: memory_bytes,
         });
-        Ok(self.cluster.call_added(request).await?.id)
+        Ok(self.cluster.call_v2(request).await?.id)
     }
 
     /// Runs a writer until it is dropped.
@@ -65,7 +65,7 @@ impl Process {
             let channels = owned.values().map(progress).collect();
             let beat =
                 message!(v2::ParticipantHeartbeatRequest { participant: participant, channels: channels });
-            let answer = self.cluster.call_added(beat).await?;
+            let answer = self.cluster.call_v2(beat).await?;
 
             owned.retain(|_, it| !answer.give_up.contains(&it.ownership));
             for assignment in answer.take {
@@ -107,7 +107,7 @@ impl Process {
                     .collect(),
                 stored: core::mem::take(&mut stored),
             });
-            let reply = match self.cluster.call_added(request).await {
+            let reply = match self.cluster.call_v2(request).await {
                 // The next heartbeat says that the channel has moved.
                 Err(crate::cluster::ClientError::Refused { code: pb::RefusalCode::Stale, .. }) => {
                     return Ok(());
@@ -137,7 +137,7 @@ impl Process {
         loop {
             let answer = self
                 .cluster
-                .call_added(message!(v2::ParticipantHeartbeatRequest { participant: participant }))
+                .call_v2(message!(v2::ParticipantHeartbeatRequest { participant: participant }))
                 .await?;
 
             if !answer.load.is_empty() || !answer.release.is_empty() {
@@ -148,7 +148,7 @@ impl Process {
                     loaded: loaded,
                     released: answer.release
                 });
-                self.cluster.call_added(report).await?;
+                self.cluster.call_v2(report).await?;
             }
             sleep(Duration::from_millis(answer.interval_ms)).await;
         }

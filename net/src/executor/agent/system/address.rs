@@ -1,7 +1,7 @@
 //! Finds the addresses at which others reach an executor and its tasks.
 
 use super::environment;
-use crate::executor::agent::machine::FullAttempt;
+use crate::executor::agent::machine::TaskAttempt;
 use quorate_proto::{v1 as pb, v2};
 use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
@@ -64,7 +64,7 @@ impl OwnHost {
     }
 
     /// The attempt with the variables that say where others reach it, unless its job sets them itself.
-    pub(super) fn tell(&self, attempt: &FullAttempt) -> Arc<FullAttempt> {
+    pub(super) fn tell(&self, attempt: &TaskAttempt) -> Arc<TaskAttempt> {
         let mut attempt = attempt.clone();
         let job = &mut attempt.definition;
 
@@ -78,7 +78,7 @@ impl OwnHost {
     }
 
     /// Where a health check connects: for a named port, to the address that discovery publishes.
-    pub(super) fn checked(&self, attempt: &FullAttempt, check: &v2::HealthCheck) -> SocketAddr {
+    pub(super) fn checked(&self, attempt: &TaskAttempt, check: &v2::HealthCheck) -> SocketAddr {
         let job = &attempt.definition;
         let number = if check.port == 0 { environment::port(attempt) } else { check.port };
 

@@ -1,7 +1,7 @@
 //! The environment variables of an attempt's processes.
 
 use crate::executor::{
-    agent::machine::FullAttempt,
+    agent::machine::TaskAttempt,
     engine::{ADDRESS_VARIABLE, TOKEN_VARIABLE},
 };
 use std::{collections::BTreeMap, env, ffi::OsString, path::Path};
@@ -17,7 +17,7 @@ pub(super) struct Environment(pub(super) BTreeMap<OsString, OsString>);
 
 impl Environment {
     /// What an attempt gets of the executor's variables. `withheld` names those that no task inherits.
-    pub(super) fn inherited(attempt: &FullAttempt, withheld: &[&str]) -> Self {
+    pub(super) fn inherited(attempt: &TaskAttempt, withheld: &[&str]) -> Self {
         let is_inherited = |name: &OsString| {
             if is_clean(attempt) {
                 INHERITED.iter().any(|it| name == it)
@@ -29,7 +29,7 @@ impl Environment {
     }
 
     /// Makes the attempt's directory its home, unless it inherits the executor's and can use that.
-    pub(super) fn set_home(&mut self, attempt: &FullAttempt, directory: &Path, is_other_user: bool) {
+    pub(super) fn set_home(&mut self, attempt: &TaskAttempt, directory: &Path, is_other_user: bool) {
         if is_clean(attempt) || is_other_user {
             self.set("HOME", directory);
         }
@@ -41,7 +41,7 @@ impl Environment {
     }
 
     /// Adds the job's own variables, its secrets, and those that name the attempt.
-    pub(super) fn add_own(&mut self, attempt: &FullAttempt, secrets: &[(String, OsString)]) {
+    pub(super) fn add_own(&mut self, attempt: &TaskAttempt, secrets: &[(String, OsString)]) {
         attempt.definition.environment.iter().for_each(|pair| self.set(&pair.name, &pair.value));
         secrets.iter().for_each(|(name, value)| self.set(name, value));
 
@@ -64,12 +64,12 @@ impl Environment {
     }
 }
 
-fn is_clean(attempt: &FullAttempt) -> bool {
+fn is_clean(attempt: &TaskAttempt) -> bool {
     !attempt.definition.inherit_environment
 }
 
 /// The port that follows from the job's `first_port`; 0 if it has none.
-pub(super) fn port(attempt: &FullAttempt) -> u32 {
+pub(super) fn port(attempt: &TaskAttempt) -> u32 {
     match attempt.definition.first_port {
         0 => 0,
         first => first.saturating_add(attempt.id.task.number),

@@ -1,7 +1,7 @@
 //! The files and secrets that an attempt starts with.
 
 use super::fault::{is_of_the_machine, not_started};
-use crate::executor::agent::machine::FullAttempt;
+use crate::executor::agent::machine::TaskAttempt;
 use quorate_core::{agent::ProcessEvent, command::is_relative_path, limits::PAIR_VALUE_BYTES};
 use quorate_proto::{v1 as pb, v2};
 use std::{
@@ -14,7 +14,7 @@ use std::{
 
 /// Writes the files into a new working directory, and returns the variables of secrets. No error shows a value.
 pub(super) fn provide(
-    attempt: &FullAttempt,
+    attempt: &TaskAttempt,
     directory: &Path,
     secrets: Option<&Path>,
 ) -> Result<Vec<(String, OsString)>, ProcessEvent> {

@@ -20,7 +20,7 @@ use super::{
 use crate::{
     executor::agent::{
         clock,
-        machine::{Attempt, FullAttempt, Guard, Loan, Machine, Order, Output},
+        machine::{Attempt, Guard, Loan, Machine, Order, Output, TaskAttempt},
     },
     shared::{
         limits::{LAST_OUTPUT, START_ALONE},
@@ -82,7 +82,7 @@ pub(super) struct Processes {
 /// What is prepared for an attempt before it starts.
 pub(super) struct Workplace {
     /// The options of its job are in `attempt.definition`.
-    attempt: Arc<FullAttempt>,
+    attempt: Arc<TaskAttempt>,
     directory: PathBuf,
     secrets: Vec<(String, OsString)>,
     /// Its control group, if it has limits that are enforced.
@@ -95,7 +95,7 @@ pub(super) struct Workplace {
 
 impl Workplace {
     /// One in which nothing is prepared yet.
-    fn new(attempt: Arc<FullAttempt>) -> Self {
+    fn new(attempt: Arc<TaskAttempt>) -> Self {
         Self {
             attempt,
             directory: PathBuf::new(),
@@ -163,14 +163,14 @@ impl Machine for Processes {
     }
 
     async fn prepare(&self, attempt: &Attempt) -> Result<Workplace, ProcessEvent> {
-        self.prepare_full(&FullAttempt::new(attempt.clone(), None)).await
+        self.prepare_full(&TaskAttempt::new(attempt.clone(), None)).await
     }
 
     fn takes_tails(&self) -> bool {
         true
     }
 
-    async fn prepare_full(&self, attempt: &FullAttempt) -> Result<Workplace, ProcessEvent> {
+    async fn prepare_full(&self, attempt: &TaskAttempt) -> Result<Workplace, ProcessEvent> {
         let attempt = self.own_host.tell(attempt);
         if attempt.definition.container.is_some() {
             let container = self.prepare_container(&attempt).await?;
@@ -328,7 +328,7 @@ impl Machine for Processes {
         lock(&self.adopted).agent.take()
     }
 
-    fn adopt(&self, attempt: &FullAttempt, output: Output) -> Option<(RunningGuard, Workplace)> {
+    fn adopt(&self, attempt: &TaskAttempt, output: Output) -> Option<(RunningGuard, Workplace)> {
         self.take_over(attempt, output)
     }
 
@@ -395,7 +395,7 @@ impl Processes {
         user.map(Some).ok_or_else(|| not_started(true, "all ids of its task_users are in use".to_owned()))
     }
 
-    async fn prepare_container(&self, attempt: &Arc<FullAttempt>) -> Result<Container, ProcessEvent> {
+    async fn prepare_container(&self, attempt: &Arc<TaskAttempt>) -> Result<Container, ProcessEvent> {
         let no_engine =
             || not_started(true, "it has an image, and its executor has no --containers".to_owned());
         let containers = self.containers.clone().ok_or_else(no_engine)?;
@@ -410,7 +410,7 @@ impl Processes {
         prepared.await.map_err(|error| not_started(true, error.to_string()))?
     }
 
-    async fn prepare_directory(&self, attempt: &FullAttempt) -> Result<PathBuf, ProcessEvent> {
+    async fn prepare_directory(&self, attempt: &TaskAttempt) -> Result<PathBuf, ProcessEvent> {
         let stated = &attempt.definition.working_directory;
         if stated.is_empty() {
             let directory = self.work.of(&attempt.id);
@@ -542,7 +542,7 @@ impl RunningGuard {
 
 /// Assigns the blame for a guard that could not be spawned. The guard is started with the job's arguments and directory: an
 /// error about these is the job's fault, any other this executor's.
-fn no_guard(attempt: &FullAttempt, error: &io::Error) -> ProcessEvent {
+fn no_guard(attempt: &TaskAttempt, error: &io::Error) -> ProcessEvent {
     let bad_arguments =
         error.kind() == io::ErrorKind::InvalidInput || error.kind() == io::ErrorKind::ArgumentListTooLong;
     let bad_directory = !attempt.definition.working_directory.is_empty() && !is_of_the_machine(error);

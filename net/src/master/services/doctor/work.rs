@@ -243,10 +243,10 @@ fn segments(findings: &mut Findings, state: &State) {
 }
 
 async fn ticks(findings: &mut Findings, api: &Api) -> Result<(), Status> {
-    let (_, mut status) = api.ask_added(v2::GetTicksRequest::default()).await?;
+    let (_, mut status) = api.ask_v2(v2::GetTicksRequest::default()).await?;
     if status.writers.as_ref().is_some_and(|it| it.stuck) {
         sleep(SECOND_LOOK).await;
-        (_, status) = api.ask_added(v2::GetTicksRequest::default()).await?;
+        (_, status) = api.ask_v2(v2::GetTicksRequest::default()).await?;
     }
 
     for (of, barrier) in [("proxies", status.proxies), ("writers", status.writers)] {

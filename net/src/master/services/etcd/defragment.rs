@@ -40,7 +40,7 @@ impl Etcd {
 
     /// An operator compacts at the revision of the last delete, whose changes keep all that was deleted.
     async fn free_compacted_revision(&self) -> Answer<()> {
-        let request = || Asked::added(v2::FreeCompactedRequest::default());
+        let request = || Asked::v2(v2::FreeCompactedRequest::default());
         while self.ask_as::<pb::KeysRequest>(request, Repeat::Harmless).await.map_err(status)?.changed {}
         Ok(())
     }

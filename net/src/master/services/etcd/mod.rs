@@ -240,7 +240,7 @@ impl Etcd {
 
     /// Sends a request to the cluster, and retries through an election, because etcd's clients do not repeat a change.
     async fn ask<C: Call + Clone>(&self, request: &C, repeat: Repeat) -> Result<C::Reply, Refused> {
-        self.ask_as::<C>(|| Asked::released(request.clone()), repeat).await
+        self.ask_as::<C>(|| Asked::v1(request.clone()), repeat).await
     }
 
     /// Like [`ask`](Self::ask), for a request of either package that gets the same reply as `C`.
@@ -252,7 +252,7 @@ impl Etcd {
         let until = Instant::now() + ETCD_TIMEOUT;
         let mut pause = ETCD_RETRY.0;
         loop {
-            let reason = match self.api.node.request_full(self.api.caller.clone(), request()).await {
+            let reason = match self.api.node.request_with_tail(self.api.caller.clone(), request()).await {
                 Ok((reply, _)) => {
                     self.shared.answered.fetch_max(reply.index, Relaxed);
                     return reply.body.and_then(C::reply).ok_or_else(|| KeyError::TimedOut.into());

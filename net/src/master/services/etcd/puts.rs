@@ -56,7 +56,7 @@ impl Etcd {
         };
         let answer = select! {
             biased;
-            answer = self.ask_as::<pb::KeysRequest>(|| Asked::added(batch.clone()), Repeat::ByCaller) => answer,
+            answer = self.ask_as::<pb::KeysRequest>(|| Asked::v2(batch.clone()), Repeat::ByCaller) => answer,
             () = all_have_left => return,
         };
 

@@ -19,7 +19,7 @@ use super::{
     variables::Variables,
 };
 use crate::{
-    executor::agent::machine::FullAttempt,
+    executor::agent::machine::TaskAttempt,
     shared::{
         limits::{CONTAINER_LOOK, CONTAINER_REMOVALS, ENGINE_BRIEF_CALL, ENGINE_CALL, START_ALONE},
         rt,
@@ -93,7 +93,7 @@ impl Container {
     /// Writes the attempt's files and variables. This blocks, and does not call the engine.
     pub(in crate::executor::agent) fn prepare(
         shared: Arc<Containers>,
-        attempt: &FullAttempt,
+        attempt: &TaskAttempt,
         secrets: Option<&Path>,
     ) -> Result<Self, ProcessEvent> {
         let task = &attempt.id.task;
@@ -105,7 +105,7 @@ impl Container {
         Ok(container)
     }
 
-    fn named(shared: Arc<Containers>, attempt: &FullAttempt, name: &str) -> Self {
+    fn named(shared: Arc<Containers>, attempt: &TaskAttempt, name: &str) -> Self {
         let job = &attempt.definition;
         let memory = job.resources.iter().find(|it| it.name == MEMORY);
 
@@ -136,7 +136,7 @@ impl Container {
     /// The inverse of [`lend`](Self::lend).
     pub(in crate::executor::agent) fn adopt(
         shared: Arc<Containers>,
-        attempt: &FullAttempt,
+        attempt: &TaskAttempt,
         lent: LentContainer,
     ) -> Self {
         let container = Self::named(shared, attempt, &lent.name);
@@ -150,7 +150,7 @@ impl Container {
         container
     }
 
-    fn write_inputs(&self, attempt: &FullAttempt, secrets: Option<&Path>) -> Result<Variables, ProcessEvent> {
+    fn write_inputs(&self, attempt: &TaskAttempt, secrets: Option<&Path>) -> Result<Variables, ProcessEvent> {
         let directory = &self.enclosure.directory;
         let files = self.enclosure.mounted();
         let failed = |error| not_started(true, format!("{}: {error}", directory.display()));
@@ -169,7 +169,7 @@ impl Container {
         Ok(variables)
     }
 
-    fn arguments(&self, attempt: &FullAttempt, variables: Variables) -> Vec<String> {
+    fn arguments(&self, attempt: &TaskAttempt, variables: Variables) -> Vec<String> {
         let job = &attempt.definition;
         let mut words = vec![
             "create".to_owned(),

@@ -4,7 +4,7 @@ use super::{Pipes, Processes, RunningGuard, Workplace};
 use crate::{
     executor::agent::{
         logs::name_of,
-        machine::{FullAttempt, Loan, Output},
+        machine::{Loan, Output, TaskAttempt},
         system::{
             cgroups::Group,
             container::{Container, LentContainer},
@@ -103,7 +103,7 @@ pub(super) async fn reap(child: Pid) {
 impl Processes {
     pub(super) fn take_over(
         &self,
-        attempt: &FullAttempt,
+        attempt: &TaskAttempt,
         output: Output,
     ) -> Option<(RunningGuard, Workplace)> {
         let (Description { guard, process, directory, secrets, container, .. }, pipes, user) =

@@ -196,7 +196,7 @@ impl Caller {
     }
 
     async fn ask_with_tail<C: Call>(&self, request: C) -> Result<(C::Reply, Box<v2::ReplyTail>), Status> {
-        let (_, reply, tail) = self.api.ask_full::<C>(Asked::released(request)).await?;
+        let (_, reply, tail) = self.api.ask_with_tail::<C>(Asked::v1(request)).await?;
         Ok((reply, tail.unwrap_or_default()))
     }
 

@@ -1,86 +1,143 @@
-//! Checks that the core uses the types and functions of earlier releases only in `core/src/released`, and
-//! that Raft and `net` use only the open types of coverage marks and fault points.
+//! Checks that each crate uses the types and functions of earlier releases only in its module `released`.
 
 use super::{
     graph::{self, Nodes},
     source::Source,
 };
 use quorate_tests::sources as root;
-use std::{fs, path::Path};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
 
-const RELEASED: &str = "core/src/released";
+/// The folders of the crates that are checked.
+const CRATES: [&str; 11] = [
+    "core",
+    "proto",
+    "net",
+    "net/client",
+    "net/election",
+    "net/etcd-files",
+    "net/worker",
+    "bin",
+    "fuzz",
+    "sim/migration",
+    "sim/scenario",
+];
 
-/// The released names that no import leads to `released/`: aliases, methods, and a type of `quorate-base`.
-const NAMES: &str = "AddedEvent TraceEvent FullInput FullOutput FullAgentInput FullAgentOutput \
-    FullWorkerInput FullWorkerOutput apply_full apply_offline check_applied check_touched query_added \
-    step_full feed_full poll_full poll_output";
+/// The released names that no import leads to `released`: aliases, methods, and the items of another crate.
+/// A name that has other meanings too is listed with the segment before it.
+const NAMES: &str = "\
+    command::Command AddedCommand FullCommand command::Proposal FullProposal ProposalKind \
+    state::Applied FullApplied RecordKey AddedEvent TraceEvent \
+    FullInput FullOutput FullAgentInput FullAgentOutput FullWorkerInput FullWorkerOutput \
+    codec::encode codec::decode encode_at encode_full decode_known decode_full \
+    apply_full apply_offline check_applied check_touched query_added \
+    Node::full Agent::full Worker::full step_full feed_full poll_full poll_output \
+    AddedCall call_added call_full request_full \
+    FullAttempt FullMigration FullWorkerError run_full record_full";
 
-/// The closed enums of marks and fault points, and the functions that take them. Raft and `net` avoid these too.
-const MARK_NAMES: &str = "CoverageMark Failpoint hit_if hit_when";
+/// The files that may use one of the [`NAMES`].
+const EXCEPTIONS: [(&str, &str); 2] = [
+    // The released `Output::Trace` holds one.
+    ("core/src/contract.rs", "TraceEvent"),
+    // The election library has a method of this name, which is current.
+    ("net/election/src/driver.rs", "poll_output"),
+];
 
-fn released_names<'a>(source: &'a Source, names: &[&str]) -> Vec<&'a str> {
-    let used = source.used.iter().flatten().map(String::as_str);
-    let inline = source.children.iter().filter_map(|(_, child)| child.as_ref());
-    used.filter(|name| names.iter().flat_map(|list| list.split(' ')).any(|it| it == *name))
-        .chain(inline.flat_map(|child| released_names(child, names)))
-        .collect()
+/// The crate of a file, if it is one of [`CRATES`]. The path is relative to the root.
+fn crate_of(file: &Path) -> Option<&'static str> {
+    CRATES.into_iter().find(|folder| file.starts_with(Path::new(folder).join("src")))
 }
 
-#[test]
-fn no_module_of_the_core_imports_a_released_item() {
-    let graph = graph::read(root(), "core", Nodes::Files);
-    assert!(graph.keys().any(|file| file.starts_with(RELEASED)), "the core is read wrongly");
-
-    for (file, targets) in graph.iter().filter(|(file, _)| !file.starts_with(RELEASED)) {
-        for (target, names) in targets {
-            assert!(
-                !target.starts_with(RELEASED),
-                "{} imports {names:?}: see {RELEASED}/mod.rs",
-                file.display()
-            );
-        }
-    }
+/// Whether a file belongs to its crate's module `released`.
+fn is_adapter(file: &Path) -> bool {
+    crate_of(file).is_some_and(|folder| file.with_extension("").starts_with(format!("{folder}/src/released")))
 }
 
-#[test]
-fn no_module_of_the_core_uses_a_released_name() {
-    assert!(check_folder("core/src", &[NAMES, MARK_NAMES]) > 100, "the core is read wrongly");
+fn is_test(file: &Path) -> bool {
+    file.with_extension("").iter().any(|part| part == "tests")
 }
 
-#[test]
-fn raft_and_net_use_only_open_marks_and_fault_points() {
-    for folder in ["core/raft/src", "net/src"] {
-        assert!(check_folder(folder, &[MARK_NAMES]) > 10, "{folder} is read wrongly");
-    }
-}
-
-/// Checks the files of a folder, except for adapters and tests. Returns how many it has checked.
-fn check_folder(folder: &str, names: &[&str]) -> usize {
-    let mut pending = vec![root().join(folder)];
-    let mut files = 0;
+/// The Rust files in the `src` of a crate, relative to the root.
+fn files_of(folder: &str) -> Vec<PathBuf> {
+    let mut pending = vec![root().join(folder).join("src")];
+    let mut files = Vec::new();
 
     while let Some(path) = pending.pop() {
-        if path.file_stem().is_some_and(|stem| stem == "released" || stem == "tests") {
-            continue;
-        }
-
         if path.is_dir() {
-            pending.extend(fs::read_dir(path).unwrap().map(|item| item.unwrap().path()));
+            let items = fs::read_dir(path).expect("a folder can be listed");
+            pending.extend(items.map(|item| item.expect("a folder can be read").path()));
         } else if path.extension().is_some_and(|extension| extension == "rs") {
-            check_names(&path, names);
-            files += 1;
+            files.push(path.strip_prefix(root()).expect("it was found below the root").to_owned());
         }
     }
+
+    assert!(!files.is_empty(), "{folder} is read wrongly");
     files
 }
 
-fn check_names(path: &Path, names: &[&str]) {
-    let source = Source::of(&fs::read_to_string(path).expect("a source can be read"));
-    let mut names = released_names(&source, names);
+fn released_names(source: &Source) -> Vec<&'static str> {
+    let is_used = |name: &&str| {
+        let segments = Vec::from_iter(name.split("::"));
+        source.used.iter().any(|path| path.windows(segments.len()).any(|part| part == segments))
+    };
 
-    // The released `Output::Trace` and `Input::FaultPoint` hold these.
-    names.retain(|name| !(matches!(*name, "TraceEvent" | "Failpoint") && path.ends_with("src/contract.rs")));
-    assert!(names.is_empty(), "{} uses {names:?}: see {RELEASED}/mod.rs", path.display());
+    let inline = source.children.iter().filter_map(|(_, child)| child.as_ref());
+    NAMES.split(' ').filter(is_used).chain(inline.flat_map(released_names)).collect()
+}
+
+#[test]
+fn no_module_imports_a_released_item() {
+    let mut reads_adapters = false;
+
+    // The graph of a folder includes the crates below it.
+    for folder in
+        CRATES.into_iter().filter(|folder| !CRATES.iter().any(|top| folder.starts_with(&format!("{top}/"))))
+    {
+        let graph = graph::read(root(), folder, Nodes::Files);
+        reads_adapters |= graph.keys().any(|file| is_adapter(file));
+
+        for (file, targets) in graph.iter().filter(|(file, _)| !is_adapter(file)) {
+            for (target, names) in targets {
+                assert!(
+                    !is_adapter(target),
+                    "{} imports {names:?} from {}",
+                    file.display(),
+                    target.display()
+                );
+            }
+        }
+    }
+    assert!(reads_adapters, "the crates are read wrongly");
+}
+
+#[test]
+fn no_module_uses_a_released_name() {
+    let mut found = Vec::new();
+
+    for file in CRATES.into_iter().flat_map(files_of).filter(|file| !is_adapter(file) && !is_test(file)) {
+        let source = Source::of(&fs::read_to_string(root().join(&file)).expect("a source can be read"));
+        let mut names = released_names(&source);
+
+        names.retain(|name| {
+            !EXCEPTIONS.iter().any(|(path, allowed)| file == Path::new(path) && name == allowed)
+        });
+        if !names.is_empty() {
+            found.push(format!("{} uses {names:?}", file.display()));
+        }
+    }
+
+    assert!(found.is_empty(), "docs/internals/formats.md lists the current names:\n{}", found.join("\n"));
+}
+
+#[test]
+fn no_file_is_named_after_the_time_at_which_it_was_written() {
+    for file in CRATES.into_iter().flat_map(files_of) {
+        let mut parts = file.iter().map(|part| part.to_string_lossy());
+        let is_dated = parts.any(|part| part.starts_with("added") || part.starts_with("full"));
+        assert!(!is_dated, "{}: name the file after its subject", file.display());
+    }
 }
 
 #[test]
@@ -88,5 +145,11 @@ fn a_released_name_is_found_in_code_but_not_in_a_re_export() {
     let source = Source::of(
         "pub use io::NodeInput as FullInput; use a::AddedEvent; mod b { fn f() { node.poll_full(); } }",
     );
-    assert_eq!(released_names(&source, &[NAMES]), ["AddedEvent", "poll_full"]);
+    assert_eq!(released_names(&source), ["AddedEvent", "poll_full"]);
+}
+
+#[test]
+fn an_ambiguous_name_is_found_only_with_its_module() {
+    assert!(released_names(&Source::of("use std::process::Command;")).is_empty());
+    assert_eq!(released_names(&Source::of("use a::{command::{Command}};")), ["command::Command"]);
 }

@@ -51,7 +51,7 @@ fn read(bytes: Vec<u8>) {
     };
     let (mut number, mut end) = (0, 0);
     loop {
-        match tape.next_full_step() {
+        match tape.read_step() {
             Ok(Some(step)) => {
                 assert!(step.number == number + 1 && step.offset > end, "{step:?} after {number}, {end}");
                 (number, end) = (step.number, step.offset);
@@ -84,7 +84,7 @@ pub(crate) fn recorded() -> (Vec<u8>, Vec<u8>) {
     let mut bytes = Vec::new();
     {
         let start = StartRef { config: &config, recovered: &recovered, seed: 1, now };
-        let mut writer = TapeWriter::begin_full(|part: &[u8]| bytes.extend_from_slice(part), &start);
+        let mut writer = TapeWriter::start(|part: &[u8]| bytes.extend_from_slice(part), &start);
         let mut node = Node::start(config.clone(), recovered.clone(), 1, now, None);
         let inputs = [
             Input::Deadline.into(),
@@ -101,12 +101,12 @@ pub(crate) fn recorded() -> (Vec<u8>, Vec<u8>) {
         let mut inputs = inputs.into_iter();
         loop {
             while let Some(output) = node.next_output() {
-                writer.full_output(&output);
+                writer.record_output(&output);
             }
             writer.end();
             let Some(input) = inputs.next() else { break };
             now.time = node.next_deadline().map_or(now.time, |(at, _)| at.max(now.time));
-            writer.full_input(now, &input, false);
+            writer.record_input(now, &input, false);
             node.process(now, input);
         }
     }

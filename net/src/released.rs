@@ -22,3 +22,11 @@ pub fn record(
 ) -> io::Result<Recording> {
     begin(file, path, limit, |put| TapeWriter::begin(put, start))
 }
+
+#[cfg(feature = "fault-points")]
+impl crate::master::driver::NodeHandle {
+    /// Like [`set_fault_point`](Self::set_fault_point), for the closed enum of fault points.
+    pub async fn fault_point(&self, point: quorate_core::point::Failpoint, one_in: u32) -> bool {
+        self.set_fault_point(point.into(), one_in).await
+    }
+}

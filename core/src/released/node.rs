@@ -4,7 +4,7 @@ use crate::{
     contract::{Config, Input, NodeInput, NodeOutput, Output, Recovered},
     level::V2_LEVEL,
     node::Node,
-    tape::{StartRef, TapeWriter},
+    tape::{Difference, Replay, StartRef, Tape, TapeError, TapeStep, TapeWriter},
     trace::{ClusterEvent, TraceEvent},
     types::Now,
 };
@@ -86,7 +86,42 @@ impl<S: FnMut(&[u8])> TapeWriter<S> {
     /// Begins a tape: call it just before [`Node::new`].
     pub fn begin(sink: S, start: &StartRef<'_>) -> Self {
         let config = &released_config(start.config.clone(), start.recovered);
-        Self::begin_full(sink, &StartRef { config, ..*start })
+        Self::start(sink, &StartRef { config, ..*start })
+    }
+
+    /// The former name of [`start`](Self::start).
+    pub fn begin_full(sink: S, start: &StartRef<'_>) -> Self {
+        Self::start(sink, start)
+    }
+
+    /// The former name of [`record_input`](Self::record_input).
+    pub fn full_input(&mut self, now: Now, input: &NodeInput, fed: bool) {
+        self.record_input(now, input, fed);
+    }
+
+    /// The former name of [`record_output`](Self::record_output).
+    pub fn full_output(&mut self, output: &NodeOutput) {
+        self.record_output(output);
+    }
+}
+
+impl Tape {
+    /// The former name of [`read_step`](Self::read_step).
+    ///
+    /// # Errors
+    /// The next record is damaged.
+    pub fn next_full_step(&mut self) -> Result<Option<TapeStep>, TapeError> {
+        self.read_step()
+    }
+}
+
+impl Replay {
+    /// The former name of [`replay_step`](Self::replay_step).
+    ///
+    /// # Errors
+    /// The outputs differ.
+    pub fn take_full(&mut self, step: &TapeStep) -> Result<(), Box<Difference>> {
+        self.replay_step(step)
     }
 }
 

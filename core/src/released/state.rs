@@ -61,6 +61,13 @@ impl FullApplied {
 }
 
 /// Methods of earlier releases.
+impl From<Applied> for ApplyOutcome {
+    fn from(Applied { reply, touched, trace }: Applied) -> Self {
+        let events = trace.into_iter().map(ClusterEvent::from).collect();
+        Self { reply, touched: RecordKey::widen_all(&touched), events }
+    }
+}
+
 impl State {
     /// Like [`apply_proposal`](Self::apply_proposal), for a [`Proposal`].
     pub fn apply(&mut self, context: &ApplyContext, proposal: Proposal) -> Applied {

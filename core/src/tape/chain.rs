@@ -39,9 +39,9 @@ impl Chain {
     }
 
     /// Like [`output`](Self::output), with any output.
-    pub(super) fn full_output(&mut self, output: &NodeOutput) {
+    pub(super) fn any_output(&mut self, output: &NodeOutput) {
         let stops = matches!(output, NodeOutput::Released(Output::Stop(_)));
-        self.add(stops, |bytes| output::push_full(bytes, output));
+        self.add(stops, |bytes| output::push_any(bytes, output));
     }
 
     fn add(&mut self, stops: bool, push: impl FnOnce(&mut Vec<u8>)) {

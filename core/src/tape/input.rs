@@ -104,7 +104,7 @@ pub(super) fn push(into: &mut Vec<u8>, now: Now, input: &Input, chunks: u64) {
 }
 
 /// Like [`push`], with any input.
-pub(super) fn push_full(into: &mut Vec<u8>, now: Now, input: &NodeInput, chunks: u64) {
+pub(super) fn push_any(into: &mut Vec<u8>, now: Now, input: &NodeInput, chunks: u64) {
     match input {
         NodeInput::Released(input) => push(into, now, input, chunks),
         NodeInput::UncertainTail => {
@@ -303,7 +303,7 @@ mod tests {
     fn a_fault_point_has_the_same_bytes_in_both_inputs() {
         let encode = |input: &NodeInput| {
             let mut bytes = Vec::new();
-            push_full(&mut bytes, Now { time: Time(1), wall_ms: 2 }, input, 0);
+            push_any(&mut bytes, Now { time: Time(1), wall_ms: 2 }, input, 0);
             Bytes::from(bytes)
         };
 

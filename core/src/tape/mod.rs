@@ -39,7 +39,10 @@ mod write;
 #[cfg(test)]
 mod tests;
 
-pub use read::{FullStep, Step, Tape};
+/// The former name of [`TapeStep`].
+#[doc(no_inline)]
+pub use read::TapeStep as FullStep;
+pub use read::{Step, Tape, TapeStep};
 pub use replay::{Difference, Replay};
 pub use start::{Start, StartRef};
 pub use write::TapeWriter;

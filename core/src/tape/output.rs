@@ -96,7 +96,7 @@ pub(super) fn push(into: &mut Vec<u8>, output: &Output) {
 }
 
 /// Like [`push`], with any output.
-pub(super) fn push_full(into: &mut Vec<u8>, output: &NodeOutput) {
+pub(super) fn push_any(into: &mut Vec<u8>, output: &NodeOutput) {
     match output {
         NodeOutput::Released(output) => push(into, output),
         NodeOutput::Send { to, lane, envelope } => {

@@ -39,7 +39,7 @@ pub struct Step {
 /// A [`Step`] with any input.
 #[derive(Clone, Debug)]
 #[allow(missing_docs, reason = "the fields are those of `Step`")]
-pub struct FullStep {
+pub struct TapeStep {
     pub number: u64,
     pub offset: u64,
     pub now: Now,
@@ -49,7 +49,7 @@ pub struct FullStep {
     pub(super) bytes: Bytes,
 }
 
-impl From<Step> for FullStep {
+impl From<Step> for TapeStep {
     fn from(Step { number, offset, now, input, fed, chain, bytes }: Step) -> Self {
         Self { number, offset, now, input: input.into(), fed, chain, bytes }
     }
@@ -132,14 +132,14 @@ impl Tape {
     /// The next step. `None`: the tape is over.
     ///
     /// # Errors
-    /// The next record is damaged, or has an added input, which needs [`next_full_step`](Self::next_full_step).
+    /// The next record is damaged, or has an added input, which needs [`read_step`](Self::read_step).
     pub fn next_step(&mut self) -> Result<Option<Step>, TapeError> {
-        let Some(FullStep { number, offset, now, input, fed, chain, bytes }) = self.next_full_step()? else {
+        let Some(TapeStep { number, offset, now, input, fed, chain, bytes }) = self.read_step()? else {
             return Ok(None);
         };
 
         let NodeInput::Released(input) = input else {
-            let what = "an input of feature level 10 or higher, which `next_full_step` reads".to_owned();
+            let what = "an input of feature level 10 or higher, which `read_step` reads".to_owned();
             return Err(TapeError::Damaged { offset, what });
         };
         Ok(Some(Step { number, offset, now, input, fed, chain, bytes }))
@@ -149,7 +149,7 @@ impl Tape {
     ///
     /// # Errors
     /// The next record is damaged.
-    pub fn next_full_step(&mut self) -> Result<Option<FullStep>, TapeError> {
+    pub fn read_step(&mut self) -> Result<Option<TapeStep>, TapeError> {
         let mut chunks = Vec::new();
         loop {
             let before = self.records.clone();
@@ -171,7 +171,7 @@ impl Tape {
         }
     }
 
-    fn step(&mut self, record: &Record, chunks: &mut Vec<Bytes>) -> Result<FullStep, TapeError> {
+    fn step(&mut self, record: &Record, chunks: &mut Vec<Bytes>) -> Result<TapeStep, TapeError> {
         let Some((chain, _)) = record.body.split_first_chunk::<CHAIN_BYTES>() else {
             return Err(damaged(record, "a step without its chain"));
         };
@@ -183,7 +183,7 @@ impl Tape {
 
         self.steps += 1;
         self.ended = chain.is_none();
-        Ok(FullStep { number: self.steps, offset: record.offset, now, input, fed, chain, bytes })
+        Ok(TapeStep { number: self.steps, offset: record.offset, now, input, fed, chain, bytes })
     }
 }
 

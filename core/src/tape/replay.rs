@@ -1,6 +1,6 @@
 //! Replays a tape on this program's node, and compares the outputs.
 
-use super::{FullStep, Step, Tape, chain::Chain};
+use super::{Step, Tape, TapeStep, chain::Chain};
 use crate::{
     Node,
     contract::{Input, NodeInput, NodeOutput, Output},
@@ -16,7 +16,7 @@ pub struct Difference {
     pub offset: u64,
     /// The clocks.
     pub now: Now,
-    /// The input; `None` for the start, and for an added input, which only its [`FullStep`] has.
+    /// The input; `None` for the start, and for an added input, which only its [`TapeStep`] has.
     pub input: Option<Input>,
     /// The recorded chain.
     pub expected: u64,
@@ -60,14 +60,14 @@ impl Replay {
     /// # Errors
     /// The outputs differ.
     pub fn take(&mut self, step: &Step) -> Result<(), Box<Difference>> {
-        self.take_full(&step.clone().into())
+        self.replay_step(&step.clone().into())
     }
 
     /// Like [`take`](Self::take), with any input.
     ///
     /// # Errors
     /// The outputs differ.
-    pub fn take_full(&mut self, step: &FullStep) -> Result<(), Box<Difference>> {
+    pub fn replay_step(&mut self, step: &TapeStep) -> Result<(), Box<Difference>> {
         self.chain.begin(&step.bytes);
         if step.fed {
             self.node.process_batched(step.now, step.input.clone());
@@ -94,7 +94,7 @@ impl Replay {
     fn drain(&mut self) -> Vec<Output> {
         let mut outputs = Vec::new();
         while let Some(output) = self.node.next_output() {
-            self.chain.full_output(&output);
+            self.chain.any_output(&output);
             outputs.extend(NodeOutput::into_released(output));
         }
         self.value = self.chain.end();

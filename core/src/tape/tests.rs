@@ -343,14 +343,14 @@ fn tape_at_level_10(recorded: impl Fn(NodeOutput) -> NodeOutput) -> Bytes {
     let config = Config { level: V2_LEVEL, ..config() };
     let mut now = Now::default();
     let start = StartRef { config: &config, recovered: &Recovered::default(), seed: 5, now };
-    let mut tape = TapeWriter::begin_full(sink(&written), &start);
+    let mut tape = TapeWriter::start(sink(&written), &start);
     let mut node = Node::full(config.clone(), Recovered::default(), 5, now, None);
     loop {
         while let Some(output) = node.poll_full() {
             if let NodeOutput::Released(Output::Write(write)) = &output {
                 inputs.push(Input::WriteDone { io: write.io }.into());
             }
-            tape.full_output(&recorded(output));
+            tape.record_output(&recorded(output));
         }
         tape.end();
 
@@ -358,7 +358,7 @@ fn tape_at_level_10(recorded: impl Fn(NodeOutput) -> NodeOutput) -> Bytes {
         if matches!(input, NodeInput::Released(Input::Deadline)) {
             now.time = now.time.max(node.next_deadline().unwrap().0);
         }
-        tape.full_input(now, &input, false);
+        tape.record_input(now, &input, false);
         node.step_full(now, input);
     }
 }
@@ -369,8 +369,8 @@ fn replay_full(bytes: Bytes) -> Result<Vec<NodeInput>, NodeInput> {
     let mut replay = Replay::begin(&tape).unwrap();
     let mut added = Vec::new();
 
-    while let Some(step) = tape.next_full_step().unwrap() {
-        replay.take_full(&step).map_err(|_| step.input.clone())?;
+    while let Some(step) = tape.read_step().unwrap() {
+        replay.replay_step(&step).map_err(|_| step.input.clone())?;
         if !matches!(step.input, NodeInput::Released(_)) {
             added.push(step.input);
         }
@@ -389,7 +389,7 @@ fn added_inputs_replay_and_the_older_reader_names_them() {
         panic!("{added:?}")
     };
     assert_eq!((envelope.head.as_ref().unwrap().from, caller.address.as_str()), (2, "10.0.0.1"));
-    assert!(replay(bytes).unwrap_err().contains("`next_full_step` reads"));
+    assert!(replay(bytes).unwrap_err().contains("`read_step` reads"));
 }
 
 #[test]

@@ -44,7 +44,7 @@ const CHAIN_BYTES: usize = 8;
 
 impl<S: FnMut(&[u8])> TapeWriter<S> {
     /// Begins a tape: call it just before [`Node::start`](crate::Node::start).
-    pub fn begin_full(sink: S, start: &StartRef<'_>) -> Self {
+    pub fn start(sink: S, start: &StartRef<'_>) -> Self {
         let head = start::encode(start);
         let mut tape = Self {
             sink,
@@ -81,9 +81,9 @@ impl<S: FnMut(&[u8])> TapeWriter<S> {
     }
 
     /// Like [`input`](Self::input) or, with `fed`, like [`fed`](Self::fed), with any input.
-    pub fn full_input(&mut self, now: Now, input: &NodeInput, fed: bool) {
+    pub fn record_input(&mut self, now: Now, input: &NodeInput, fed: bool) {
         let released = if let NodeInput::Released(input) = input { Some(input) } else { None };
-        self.begin_step(released, fed, |body, chunks| input::push_full(body, now, input, chunks));
+        self.begin_step(released, fed, |body, chunks| input::push_any(body, now, input, chunks));
     }
 
     /// `push` adds the step's bytes, given the number of chunks that its snapshot has.
@@ -113,8 +113,8 @@ impl<S: FnMut(&[u8])> TapeWriter<S> {
     }
 
     /// Like [`output`](Self::output), with any output.
-    pub fn full_output(&mut self, output: &NodeOutput) {
-        self.chain.full_output(output);
+    pub fn record_output(&mut self, output: &NodeOutput) {
+        self.chain.any_output(output);
     }
 
     /// Finishes the step, or the start, once all its outputs are drained.

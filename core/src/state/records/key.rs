@@ -228,7 +228,8 @@ macro_rules! kinds {
         impl RecordId {
             /// A few rules ask whether an entry has touched any records, or how many. They count only these
             /// kinds, and stored logs depend on that.
-            pub(crate) const fn predates_level_10(&self) -> bool {
+            #[must_use]
+            pub fn predates_level_10(&self) -> bool {
                 !matches!(self, $(Self::$later(_))|*)
             }
         }

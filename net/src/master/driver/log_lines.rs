@@ -36,7 +36,7 @@ pub(super) fn answered(reply: &pb::ClientReply) {
 pub(crate) fn write(node: NodeId, event: &ClusterEvent) {
     match event {
         ClusterEvent::PreVoteStarted { term } => {
-            debug!(%node, %term, "asks whether it could win an election")
+            debug!(%node, %term, "asks whether it could win an election");
         }
         ClusterEvent::ElectionStarted { term } => info!(%node, %term, "asks for votes"),
         ClusterEvent::LeaderElected { term } => info!(%node, %term, "leads"),
@@ -91,7 +91,7 @@ fn write_fleet(node: NodeId, event: &ClusterEvent) {
         }
         ClusterEvent::JobSubmitted { job } => info!(%node, %job, "a job was accepted"),
         ClusterEvent::JobEnded { job, state } => {
-            info!(%node, %job, state = state.as_str_name(), "a job ended")
+            info!(%node, %job, state = state.as_str_name(), "a job ended");
         }
         ClusterEvent::OrderGiven(order) => {
             // Its statements may hold the data of rows, so they are only counted.

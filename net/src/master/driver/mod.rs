@@ -5,8 +5,6 @@ mod cold;
 pub(crate) mod copies;
 mod handle;
 mod log_lines;
-#[cfg(feature = "fault-points")]
-mod released;
 mod writer;
 
 pub use handle::{Change, Identity, NodeHandle};
@@ -255,7 +253,7 @@ impl Driver {
                 }
             }
             #[cfg(feature = "fault-points")]
-            Work::FaultPoint { point, one_in } => self.feed(FullInput::fault_point(point, one_in)),
+            Work::FaultPoint { point, one_in } => self.feed(NodeInput::fault_point(point, one_in)),
             Work::Gone(key) => {
                 if self.pending.remove(&key).is_some() {
                     self.feed(Input::RequestGone { key }.into());

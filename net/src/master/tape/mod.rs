@@ -81,10 +81,10 @@ impl<S: FnMut(&[u8]) + Send> Recorder for TapeWriter<S> {
     }
 
     fn full_input(&mut self, now: Now, input: &NodeInput, fed: bool) {
-        Self::full_input(self, now, input, fed);
+        Self::record_input(self, now, input, fed);
     }
 
     fn full_output(&mut self, output: &NodeOutput) {
-        Self::full_output(self, output);
+        Self::record_output(self, output);
     }
 }

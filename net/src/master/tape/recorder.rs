@@ -98,7 +98,7 @@ pub fn start_recording(
     limit: u64,
     start: &StartRef<'_>,
 ) -> io::Result<Recording> {
-    begin(file, path, limit, |put| TapeWriter::begin_full(put, start))
+    begin(file, path, limit, |put| TapeWriter::start(put, start))
 }
 
 /// Like [`start_recording`], with the function that writes the start of the tape.
@@ -136,10 +136,10 @@ async fn write(
 ) {
     while let Some(taken) = queue.recv().await {
         if let Some(StepInput { now, input, fed }) = &taken.input {
-            writer.full_input(*now, input, *fed);
+            writer.record_input(*now, input, *fed);
         }
         for output in &taken.outputs {
-            writer.full_output(output);
+            writer.record_output(output);
         }
         if taken.whole {
             writer.end();

@@ -23,7 +23,7 @@
 //! | `runner` | Runs plans at either level, searches many seeds, and shrinks failures. |
 //! | `reports` | Reproductions, timelines and the history of results. |
 //! | [`cli`] | The commands of `cargo sim`. |
-//! | `released` | Re-exports that provide public paths such as `quorate_sim::run`. |
+//! | `released` | Adapters for released types, and public paths such as `quorate_sim::run`. |
 
 pub mod bugs;
 pub mod cli;

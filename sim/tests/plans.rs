@@ -9,9 +9,9 @@
 )]
 
 use quorate_sim::{
-    oracle::FullRule,
-    plan::FullPlan,
-    run::{FullOutcome, Level, Outcome},
+    oracle::Invariant,
+    plan::RunPlan,
+    run::{Level, RunOutcome},
 };
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeSet, fs, path::PathBuf};
@@ -52,36 +52,30 @@ fn index() -> Vec<Known> {
     serde_json::from_str(&text).unwrap_or_else(|error| panic!("index.json: {error}"))
 }
 
-fn plan(known: &Known) -> FullPlan {
+fn plan(known: &Known) -> RunPlan {
     let text = fs::read_to_string(folder().join(&known.plan)).unwrap_or_default();
-    FullPlan::read(&text).unwrap_or_else(|error| panic!("{}: {error}", known.plan))
+    RunPlan::read(&text).unwrap_or_else(|error| panic!("{}: {error}", known.plan))
 }
 
-fn reseeded(plan: &FullPlan, number: u64) -> FullPlan {
+fn reseeded(plan: &RunPlan, number: u64) -> RunPlan {
     plan.clone().with_seed(plan.seed().wrapping_add(number))
 }
 
-fn clean(known: &Known, plan: &FullPlan) -> Outcome {
-    let outcome = Level::Core.run_full(plan, true, None);
+fn clean(known: &Known, plan: &RunPlan) -> RunOutcome {
+    let outcome = Level::Core.execute(plan, true, None);
     assert_eq!(outcome.violation, None, "{} with seed {} and without its bug", known.plan, plan.seed());
-    assert_eq!(
-        outcome.released.excused,
-        None,
-        "{} with seed {} and without its bug",
-        known.plan,
-        plan.seed()
-    );
-    outcome.released
+    assert_eq!(outcome.excused, None, "{} with seed {} and without its bug", known.plan, plan.seed());
+    outcome
 }
 
-fn breaks_its_rule(known: &Known, outcome: &FullOutcome) -> bool {
+fn breaks_its_rule(known: &Known, outcome: &RunOutcome) -> bool {
     outcome.violation.as_ref().is_some_and(|violation| violation.rule.name() == known.rule)
 }
 
 /// Whether a run of a real bug's plan gets to where the bug showed. That of a fixed one must be clean.
-fn gets_there(known: &Known, plan: &FullPlan) -> bool {
+fn gets_there(known: &Known, plan: &RunPlan) -> bool {
     let Some(situation) = known.reaches.as_deref() else {
-        return breaks_its_rule(known, &Level::Core.run_full(plan, true, None));
+        return breaks_its_rule(known, &Level::Core.execute(plan, true, None));
     };
 
     let outcome = clean(known, plan);
@@ -97,7 +91,7 @@ fn every_plan_is_in_the_index_once_and_holds_a_rule_of_the_simulator() {
     assert_eq!(named, files.filter(|file| file != "index.json").collect());
     for known in &index {
         assert!(
-            FullRule::all().any(|rule| rule.name() == known.rule),
+            Invariant::ALL.iter().copied().any(|rule| rule.name() == known.rule),
             "{}: there is no such rule",
             known.rule
         );
@@ -155,17 +149,17 @@ mod planted {
     use quorate_sim::bugs::planted::{Bug, plant};
 
     /// Tries seeds for the plan until one breaks its rule.
-    fn found(known: &Known, bug: Bug) -> Option<(u64, Outcome)> {
+    fn found(known: &Known, bug: Bug) -> Option<(u64, RunOutcome)> {
         let plan = plan(known);
         (0..SEEDS).find_map(|number| {
             let plan = reseeded(&plan, number);
             plant(Some(bug));
-            let outcome = Level::Core.run_full(&plan, true, None);
+            let outcome = Level::Core.execute(&plan, true, None);
             plant(None);
             if number > 0 {
                 clean(known, &plan);
             }
-            breaks_its_rule(known, &outcome).then_some((number, outcome.released))
+            breaks_its_rule(known, &outcome).then_some((number, outcome))
         })
     }
 

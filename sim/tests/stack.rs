@@ -6,8 +6,8 @@
 )]
 
 use quorate_sim::{
-    oracle::{AddedRule, Rule},
-    plan::{CorePlan, Fault, FaultKind, FullPlan, Limits, Plan, generate},
+    oracle::{Invariant, Rule},
+    plan::{CorePlan, Fault, FaultKind, Limits, Plan, RunPlan, generate},
     run::{Job, Level, run},
     stack::run::MEMORY_LEFT,
 };
@@ -103,15 +103,15 @@ fn seeds_are_clean_and_what_they_plan_happens() {
         Rule::ActsAlone,
     ];
     let added = [
-        AddedRule::CertificateChecked,
-        AddedRule::CertificateTaken,
-        AddedRule::NothingLost,
-        AddedRule::HangPassed,
-        AddedRule::DirectoryHealed,
-        AddedRule::PromisesRebuilt,
-        AddedRule::ValuesPurged,
+        Invariant::CertificateChecked,
+        Invariant::CertificateTaken,
+        Invariant::NothingLost,
+        Invariant::HangPassed,
+        Invariant::DirectoryHealed,
+        Invariant::PromisesRebuilt,
+        Invariant::ValuesPurged,
     ]
-    .map(AddedRule::name);
+    .map(Invariant::name);
     for rule in shared.into_iter().chain(Rule::OF_THE_STACK).map(Rule::name).chain(added) {
         assert!(summary.looked[rule] > 0, "{rule} was never looked at");
     }
@@ -129,12 +129,12 @@ fn a_replaced_directory_is_kept_until_the_change_is_confirmed() {
 /// Runs a saved plan with further seeds until it reaches the situation of its bug. Every run must be clean.
 #[track_caller]
 fn assert_clean_in(json: &str, situation: &str) {
-    let plan = FullPlan::read(json).expect("a saved plan is valid");
+    let plan = RunPlan::read(json).expect("a saved plan is valid");
 
     let gets_there = |number| {
-        let outcome = Level::Stack.run_full(&plan.clone().with_seed(plan.seed() + number), true, None);
-        assert_eq!((outcome.violation, outcome.released.excused), (None, None));
-        outcome.released.counts.contains_key(situation)
+        let outcome = Level::Stack.execute(&plan.clone().with_seed(plan.seed() + number), true, None);
+        assert_eq!((outcome.violation, outcome.excused), (None, None));
+        outcome.counts.contains_key(situation)
     };
     assert!((0..50).any(gets_there), "change the plan until one of its seeds reaches `{situation}`");
 }

@@ -339,13 +339,9 @@ fn every_test_that_the_page_of_regressions_names_exists() {
 
 /// The code and name of each rule of the simulator, in the order of their list.
 fn rules() -> Vec<(String, String)> {
-    [rules_in("mod.rs", "\nrules! {"), rules_in("added_rules.rs", "\nadded_rules! {")].concat()
-}
-
-/// The rules of the list that begins with `opening`, in a file of the oracles.
-fn rules_in(file: &str, opening: &str) -> Vec<(String, String)> {
-    let source = fs::read_to_string(root().join("sim/src/oracle").join(file)).expect("the rules are there");
-    let list = source.split_once(opening).and_then(|(_, rest)| rest.split_once("\n}"));
+    let table = root().join("sim/src/oracle/invariants/table.rs");
+    let source = fs::read_to_string(table).expect("the rules are there");
+    let list = source.split_once("\ninvariants! {").and_then(|(_, rest)| rest.split_once("\n}"));
     let rule = |line: &str| {
         let (name, text) = line.trim().split_once(" = \"")?;
         let (code, _) = text.split_once(' ')?;
@@ -364,7 +360,7 @@ fn the_page_of_rules_names_each_of_them() {
         let [_, code, rule, holds, file, _, _] = cells[..] else { continue };
         let Ok(source) = fs::read_to_string(root().join("sim/src").join(file)) else { continue };
         assert!(
-            source.contains(&format!("Rule::{rule}")),
+            source.contains(&format!("Invariant::{rule}")),
             "docs/internals/invariants.md: {file} does not check {rule}"
         );
         assert!(holds.ends_with('.'), "docs/internals/invariants.md: {rule} has no sentence");

@@ -12,7 +12,7 @@ pub(crate) fn logs_of(
     limits: &Limits,
     change: impl FnOnce(&mut Plan),
 ) -> (Plan, Vec<CommittedLog>) {
-    let mut plan = Level::Core.full_plan(seed, limits);
+    let mut plan = Level::Core.plan_of(seed, limits);
     change(plan.base_mut());
 
     (plan.base().clone(), World::of(plan, true, None).run_keeping_logs().1)

@@ -3,7 +3,7 @@
 //! A line counts only for the build that wrote it. For another build it is a hint, because a seed that has noticed a bug mostly still does.
 
 use super::{Seed, Trial};
-use crate::oracle::FullRule;
+use crate::oracle::Invariant;
 use anyhow::Context as _;
 use serde::{Deserialize, Serialize};
 use std::{
@@ -62,17 +62,17 @@ impl Journal {
     /// The run in which this very build has noticed a bug.
     pub(crate) fn found(&self, bug: &str) -> Option<Trial> {
         let line = self.lines.get(bug).filter(|line| line.build == self.build)?;
-        let rule = FullRule::all().find(|rule| rule.name() == line.rule)?;
+        let rule = Invariant::ALL.iter().copied().find(|rule| rule.name() == line.rule)?;
 
         let seed = Seed {
             seed: line.seed,
-            rule: Some(rule.released()),
+            rule: Some(rule.closest_rule()),
             events: line.events,
             cost: Duration::from_millis(line.cost_ms),
             faults: BTreeSet::new(),
         };
         let mut trial = Trial::default();
-        trial.add_full(seed, Some(rule));
+        trial.add_result(seed, Some(rule));
         Some(trial)
     }
 
@@ -97,25 +97,25 @@ impl Journal {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::oracle::AddedRule;
+    use crate::oracle::Invariant;
 
-    fn trial(rule: Option<FullRule>) -> Trial {
+    fn trial(rule: Option<Invariant>) -> Trial {
         let mut trial = Trial::default();
         let seed = Seed {
             seed: 17,
-            rule: rule.map(FullRule::released),
+            rule: rule.map(Invariant::closest_rule),
             events: 5,
             cost: Duration::from_millis(3),
             faults: BTreeSet::new(),
         };
-        trial.add_full(seed, rule);
+        trial.add_result(seed, rule);
         trial
     }
 
     #[test]
     fn a_find_counts_for_its_build_and_is_a_hint_for_others() {
         let path = std::env::temp_dir().join(format!("quorate-journal-{}", std::process::id()));
-        let rule = FullRule::from(AddedRule::TailExact);
+        let rule = Invariant::TailExact;
 
         let journal = Journal::open(&path, "one".into()).unwrap();
         journal.note("found", &trial(Some(rule))).unwrap();

@@ -1,7 +1,7 @@
 //! Runs seeds with one planted bug until enough of them have noticed it, or its time is used up.
 
 use super::statistics::{Share, Z95, Z999, difference, quantile, tries_until, wilson};
-use crate::oracle::{FullRule, Rule};
+use crate::oracle::{Invariant, Rule};
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
@@ -65,19 +65,19 @@ pub struct Influence {
 pub struct Trial {
     seeds: Vec<Seed>,
     /// How many seeds each rule has noticed the bug in.
-    rules: BTreeMap<FullRule, u64>,
+    rules: BTreeMap<Invariant, u64>,
 }
 
 impl Trial {
     /// Adds a result.
     pub fn add(&mut self, seed: Seed) {
-        let rule = seed.rule.map(FullRule::from);
-        self.add_full(seed, rule);
+        let rule = seed.rule.map(Rule::widen);
+        self.add_result(seed, rule);
     }
 
     /// Like [`add`](Self::add), with any rule that has noticed the bug.
-    pub(crate) fn add_full(&mut self, seed: Seed, rule: Option<FullRule>) {
-        debug_assert_eq!(seed.rule, rule.map(FullRule::released));
+    pub(crate) fn add_result(&mut self, seed: Seed, rule: Option<Invariant>) {
+        debug_assert_eq!(seed.rule, rule.map(Invariant::closest_rule));
         self.seeds.push(seed);
 
         if let Some(rule) = rule {
@@ -85,8 +85,8 @@ impl Trial {
         }
     }
 
-    /// Like [`oracles`](Self::oracles), with the added rules under their own names.
-    pub(crate) fn rules(&self) -> Vec<(FullRule, u64)> {
+    /// Like [`oracles`](Self::oracles), with each invariant under its own name.
+    pub(crate) fn rules(&self) -> Vec<(Invariant, u64)> {
         let mut counts = Vec::from_iter(self.rules.iter().map(|(rule, count)| (*rule, *count)));
         counts.sort_by_key(|(_, count)| core::cmp::Reverse(*count));
         counts
@@ -119,7 +119,7 @@ impl Trial {
     }
 
     /// The run of the [first](Self::first) seed, and the rule that has noticed the bug most often.
-    pub(crate) fn first_detection(&self) -> Option<(&Seed, FullRule)> {
+    pub(crate) fn first_detection(&self) -> Option<(&Seed, Invariant)> {
         let seed = self.seeds.iter().find(|seed| seed.rule.is_some())?;
         Some((seed, self.rules().first()?.0))
     }
@@ -215,24 +215,24 @@ impl Trial {
 
 /// Runs seeds from `first` on until the trial is over.
 pub fn measure(first: u64, stop: &Stop, mut run: impl FnMut(u64) -> Seed) -> Trial {
-    measure_full(first, stop, |seed| {
+    measure_invariants(first, stop, |seed| {
         let result = run(seed);
-        let rule = result.rule.map(FullRule::from);
+        let rule = result.rule.map(Rule::widen);
         (result, rule)
     })
 }
 
-/// Like [`measure`]. `run` also returns the rule that has noticed the bug, which may be an added one.
-pub(crate) fn measure_full(
+/// Like [`measure`]. `run` also returns the invariant that has noticed the bug.
+pub(crate) fn measure_invariants(
     first: u64,
     stop: &Stop,
-    mut run: impl FnMut(u64) -> (Seed, Option<FullRule>),
+    mut run: impl FnMut(u64) -> (Seed, Option<Invariant>),
 ) -> Trial {
     let mut trial = Trial::default();
     let mut seed = first;
     while !trial.over(stop) {
         let (result, rule) = run(seed);
-        trial.add_full(result, rule);
+        trial.add_result(result, rule);
         seed += 1;
     }
     trial

@@ -7,7 +7,7 @@ use crate::{
         journal::Journal,
         planted::{Bug, layer},
         table::{self, Row},
-        trial::measure_full,
+        trial::measure_invariants,
     },
     common::{
         arguments::{Shard, length_of_time, shard},
@@ -236,7 +236,7 @@ fn measure(args: &BugArgs, level: Level, bugs: &[Bug]) -> anyhow::Result<Vec<Row
     };
 
     try_each(args, level, bugs, |bug| {
-        Ok(measure_full(args.first, &stop, |seed| run_with(bug, level, seed, &limits)))
+        Ok(measure_invariants(args.first, &stop, |seed| run_with(bug, level, seed, &limits)))
     })
 }
 

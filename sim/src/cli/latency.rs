@@ -39,7 +39,7 @@ pub(super) fn latency(args: &LatencyArgs) -> anyhow::Result<ExitStatus> {
     let full = run::with_progress(&job);
     report::failures(&full, Level::Core, &args.limits);
 
-    let summary = full.released;
+    let summary = full.totals;
     if !summary.clean() {
         return Ok(ExitStatus::of_all(&summary));
     }
@@ -49,12 +49,12 @@ pub(super) fn latency(args: &LatencyArgs) -> anyhow::Result<ExitStatus> {
 fn check_ceilings(seeds: Range<u64>) -> ExitStatus {
     let mut samples = Samples::default();
     for seed in seeds.clone() {
-        let outcome = Level::Core.run_full(&latency_limits::plan(seed).into(), true, None);
+        let outcome = Level::Core.execute(&latency_limits::plan(seed).into(), true, None);
         if let Some(violation) = &outcome.violation {
             print_failure(seed, &outcome);
-            return ExitStatus::of(violation.rule.released());
+            return ExitStatus::of(violation.rule.closest_rule());
         }
-        samples.extend(outcome.released.samples);
+        samples.extend(outcome.samples);
     }
 
     println!(

@@ -1,13 +1,13 @@
 //! The lines of JSON about one plan. A field has the same meaning in every command.
 
 use crate::{
-    oracle::FullViolation,
+    oracle::InvariantViolation,
     plan::Plan,
-    record::outcome::FullOutcome,
+    record::outcome::RunOutcome,
     reports::repro::{PLAN, Repro},
     runner::{
         run::Level,
-        shrink::{FullShrunk, Row, Shrunk},
+        shrink::{Row, Shrunk, ShrunkRun},
         summary::faults,
     },
 };
@@ -23,7 +23,7 @@ fn with(mut line: Value, more: Value) -> Value {
 }
 
 /// A line about a violation: what was violated, and when.
-pub(super) fn failing(line: Value, violation: &FullViolation) -> Value {
+pub(super) fn failing(line: Value, violation: &InvariantViolation) -> Value {
     let what = json!({
         "signature": violation.rule.signature(),
         "rule": violation.rule.name(),
@@ -35,8 +35,7 @@ pub(super) fn failing(line: Value, violation: &FullViolation) -> Value {
 }
 
 /// A line about a run. `tapes`: how many were written, if that was requested.
-pub(super) fn replayed(level: Level, plan: &Plan, full: &FullOutcome, tapes: Option<usize>) -> Value {
-    let outcome = &full.released;
+pub(super) fn replayed(level: Level, plan: &Plan, outcome: &RunOutcome, tapes: Option<usize>) -> Value {
     let line = json!({
         "event": "replay",
         "level": level.name(),
@@ -51,7 +50,7 @@ pub(super) fn replayed(level: Level, plan: &Plan, full: &FullOutcome, tapes: Opt
         "counts": outcome.counts,
         "tapes": tapes,
     });
-    match &full.violation {
+    match &outcome.violation {
         Some(violation) => failing(line, violation),
         None => line,
     }
@@ -74,7 +73,7 @@ fn sizes(shrunk: &Shrunk) -> Value {
 
 /// A line about the reproduction of a failing seed. Hash and violation are those of the plan in the directory; the sizes are
 /// those of this search, whose result may have been worse than an existing plan.
-pub(super) fn made(seed: u64, made: &Repro, violation: &FullViolation) -> Value {
+pub(super) fn made(seed: u64, made: &Repro, violation: &InvariantViolation) -> Value {
     let line = json!({
         "event": "shrunk",
         "level": made.level.name(),
@@ -94,8 +93,8 @@ pub(super) fn nothing_to_shrink(level: Level, seed: u64) -> Value {
 }
 
 /// A line for a planted bug: the smallest plan that notices it.
-pub(super) fn row(bug: &str, found: Option<&(u64, FullShrunk)>) -> Value {
-    let Some((seed, FullShrunk { released: shrunk, violation, .. })) = found else {
+pub(super) fn row(bug: &str, found: Option<&(u64, ShrunkRun)>) -> Value {
+    let Some((seed, ShrunkRun { figures: shrunk, violation, .. })) = found else {
         return json!({ "event": "not found", "bug": bug });
     };
     let line = json!({

@@ -49,7 +49,7 @@ pub(super) fn marks(args: &MarksArgs) -> anyhow::Result<ExitStatus> {
     let limits = args.limits.limits();
     let job = Job { level, limits, ..Job::new(args.seeds.clone(), threads(args.jobs)) };
     let full = with_progress(&job);
-    let summary = &full.released;
+    let summary = &full.totals;
     let influences = args.swarm.then(|| swarm::influences(&summary.marks, &limits));
     match args.output {
         Format::Text => text(&summary.marks, influences.as_deref()),

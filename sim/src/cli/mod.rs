@@ -25,8 +25,8 @@ use crate::{
     bugs::planted::{self, Bug},
     common::arguments::seconds,
     oracle::Rule,
-    plan::{FullPlan, Limits},
-    record::outcome::FullOutcome,
+    plan::{Limits, RunPlan},
+    record::outcome::RunOutcome,
     runner::{run::Level, summary::Summary},
 };
 use clap::{Args, Parser, Subcommand};
@@ -205,8 +205,8 @@ pub fn main() -> ExitCode {
         Command::Speed(args) => Ok(speed::speed(&args)),
         Command::Plan { seed, level, limits } => print_plan(seed, &level, &limits),
         Command::Hash { seed, limits } => {
-            let plan = Level::Core.full_plan(seed, &limits.limits());
-            println!("{:016x}", Level::Core.run_full(&plan, true, None).released.hash);
+            let plan = Level::Core.plan_of(seed, &limits.limits());
+            println!("{:016x}", Level::Core.execute(&plan, true, None).hash);
             Ok(ExitStatus::Clean)
         }
     };
@@ -225,12 +225,12 @@ pub fn main() -> ExitCode {
 }
 
 fn print_plan(seed: u64, level: &level::LevelArg, limits: &LimitArgs) -> anyhow::Result<ExitStatus> {
-    let plan = FullPlan::generate(seed, &limits.limits(), level.is_stack());
+    let plan = RunPlan::generate(seed, &limits.limits(), level.is_stack());
     println!("{}", serde_json::to_string_pretty(&plan)?);
     Ok(ExitStatus::Clean)
 }
 
-pub(crate) fn print_failure(seed: u64, outcome: &FullOutcome) {
+pub(crate) fn print_failure(seed: u64, outcome: &RunOutcome) {
     let Some(violation) = &outcome.violation else { return };
     eprintln!(
         "  seed {seed} at {:.6} s, step {}: {}",
@@ -239,7 +239,7 @@ pub(crate) fn print_failure(seed: u64, outcome: &FullOutcome) {
         violation.rule.name()
     );
     eprintln!("  {}", violation.message);
-    for machine in &outcome.released.machines {
+    for machine in &outcome.machines {
         eprintln!("    {machine}");
     }
 }

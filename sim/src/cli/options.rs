@@ -19,8 +19,8 @@ pub(super) fn options(args: &OptionArgs) -> ExitStatus {
     let mut options = Options::new();
 
     for (seed, count) in args.seeds.clone().zip(1..) {
-        let plan = Level::Core.full_plan(seed, &limits);
-        options = options.watch(|| drop(Level::Core.run_full(&plan, false, None)));
+        let plan = Level::Core.plan_of(seed, &limits);
+        options = options.watch(|| drop(Level::Core.execute(&plan, false, None)));
 
         if options.unused().is_empty() {
             println!("{count} seeds have used every option of a request, and varied every setting");

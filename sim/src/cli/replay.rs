@@ -5,12 +5,12 @@ use crate::{
     bugs::planted::current_key,
     common::panics::keep_panics,
     machines::tapes::Tapes,
-    plan::FullPlan,
-    record::outcome::{FullOutcome, Outcome, Sink},
+    plan::RunPlan,
+    record::outcome::{RunOutcome, Sink},
     reports::timeline,
     runner::{
-        recorded_run::run_recorded_full,
-        run::{Level, run_full},
+        recorded_run::execute_recorded,
+        run::{Level, execute},
     },
 };
 use anyhow::Context;
@@ -42,14 +42,14 @@ impl PlanSource {
     }
 
     /// Generates or reads the plan.
-    pub(crate) fn read(&self, level: Level, limits: &LimitArgs) -> anyhow::Result<FullPlan> {
+    pub(crate) fn read(&self, level: Level, limits: &LimitArgs) -> anyhow::Result<RunPlan> {
         match self {
-            Self::Seed(seed) => Ok(level.full_plan(*seed, &limits.limits())),
+            Self::Seed(seed) => Ok(level.plan_of(*seed, &limits.limits())),
             Self::File(path) => {
                 let text = std::fs::read_to_string(path).with_context(|| {
                     format!("cannot read {}: give a seed, or the file of a plan", path.display())
                 })?;
-                FullPlan::read(&text).map_err(|error| {
+                RunPlan::read(&text).map_err(|error| {
                     anyhow::anyhow!("{} is no plan that can be run: {error}", path.display())
                 })
             }
@@ -130,22 +130,22 @@ pub(super) fn replay(args: &ReplayArgs) -> anyhow::Result<ExitStatus> {
     if json {
         println!("{}", lines::replayed(level, &plan.base, &outcome, tapes));
     } else {
-        text(args, &plan, &outcome.released, tapes);
+        text(args, &plan, &outcome, tapes);
     }
     print_failure(plan.seed(), &outcome);
-    let excused = outcome.released.excused.is_some();
-    if let Some(why) = outcome.released.excused {
+    let excused = outcome.excused.is_some();
+    if let Some(why) = outcome.excused {
         eprintln!("  seed {} did not become whole, and could not: {why}", plan.seed());
     }
     Ok(match outcome.violation {
-        Some(violation) => ExitStatus::of(violation.rule.released()),
+        Some(violation) => ExitStatus::of(violation.rule.closest_rule()),
         // Only for seeds: a plan written by hand may have faults that no cluster could survive, a generated one does not.
         None if excused && matches!(args.plan, PlanSource::Seed(_)) => ExitStatus::Stall,
         None => ExitStatus::Clean,
     })
 }
 
-fn text(args: &ReplayArgs, plan: &FullPlan, outcome: &Outcome, tapes: Option<usize>) {
+fn text(args: &ReplayArgs, plan: &RunPlan, outcome: &RunOutcome, tapes: Option<usize>) {
     if let (Some(directory), Some(tapes)) = (&args.tape, tapes) {
         println!("{tapes} tapes in {}", directory.display());
         if tapes == 0 && plan.has_value_files() {
@@ -166,12 +166,12 @@ fn text(args: &ReplayArgs, plan: &FullPlan, outcome: &Outcome, tapes: Option<usi
     );
 }
 
-fn draw(args: &ReplayArgs, level: Level, plan: &FullPlan, path: &Path) -> anyhow::Result<()> {
+fn draw(args: &ReplayArgs, level: Level, plan: &RunPlan, path: &Path) -> anyhow::Result<()> {
     anyhow::ensure!(level == Level::Core, "--timeline: only the core level records what it draws");
-    let (outcome, recording) = run_recorded_full(plan);
+    let (outcome, recording) = execute_recorded(plan);
     let bug = current_key().map_or_else(String::new, |bug| format!(" --bug {bug}"));
     let command = format!("{} replay {}{}{bug}", level.command(), args.plan.text(), args.limits.text());
-    let page = timeline::full_page(&plan.base, &outcome, &recording, &command)?;
+    let page = timeline::page_of_run(&plan.base, &outcome, &recording, &command)?;
     std::fs::write(path, page).with_context(|| format!("--timeline: cannot write {}", path.display()))
 }
 
@@ -194,13 +194,13 @@ fn printer(args: &ReplayArgs, level: Level) -> Sink {
 #[cfg_attr(not(madsim), allow(unused_variables, reason = "the core logs nothing of its own"))]
 fn run_one(
     level: Level,
-    plan: &FullPlan,
+    plan: &RunPlan,
     sink: Option<Sink>,
     verbose: bool,
     tapes: Option<Tapes>,
-) -> FullOutcome {
+) -> RunOutcome {
     match level {
-        Level::Core => run_full(plan, true, sink, tapes),
+        Level::Core => execute(plan, true, sink, tapes),
         #[cfg(madsim)]
         Level::Stack => crate::stack::run::run_bounded(plan, sink, verbose, tapes, u64::MAX).0,
     }

@@ -3,12 +3,12 @@
 use super::{LimitArgs, lines::failing};
 use crate::{
     bugs::planted::current_key,
-    oracle::FullRule,
+    oracle::Invariant,
     runner::{
         run::Level,
         summary::{
-            CHECK_DETERMINISM, CHECK_TAPES, DIVERGED, EXCUSED, FullSummary, Group, SEEDS_FOR_A_RULE, Summary,
-            TAPES_DIFFER,
+            CHECK_DETERMINISM, CHECK_TAPES, DIVERGED, EXCUSED, Group, SEEDS_FOR_A_RULE, SearchResult,
+            Summary, TAPES_DIFFER,
         },
     },
 };
@@ -30,8 +30,8 @@ pub(crate) enum Format {
 const SEEDS_NAMED: usize = 12;
 
 /// Prints two lines, or all counters.
-pub(super) fn text(full: &FullSummary, verbose: bool) {
-    let summary = &full.released;
+pub(super) fn text(full: &SearchResult, verbose: bool) {
+    let summary = &full.totals;
     let wall = summary.wall.as_secs_f64().max(1e-9);
     println!(
         "{} seeds, {:.0} simulated s, {} events, {} faults, in {wall:.1} s: {:.1} seeds/s, {:.0} simulated s/s, {} failed, hash {:016x}",
@@ -63,8 +63,8 @@ pub(super) fn text(full: &FullSummary, verbose: bool) {
 }
 
 /// Prints a line for each failing seed, and one for the whole search.
-pub(super) fn json(full: &FullSummary) -> anyhow::Result<()> {
-    let summary = &full.released;
+pub(super) fn json(full: &SearchResult) -> anyhow::Result<()> {
+    let summary = &full.totals;
     for (seed, violation) in full.violations() {
         let line = serde_json::json!({ "event": "failure", "seed": seed });
         let line = failing(line, &violation);
@@ -83,7 +83,7 @@ pub(super) fn json(full: &FullSummary) -> anyhow::Result<()> {
         let line = serde_json::json!({ "event": "excused", "seed": seed, "message": why });
         println!("{}", serde_json::to_string(&line)?);
     }
-    let group = |(rule, group): (&FullRule, &Group<'_>)| {
+    let group = |(rule, group): (&Invariant, &Group<'_>)| {
         serde_json::json!({
             "signature": rule.signature(),
             "seeds": group.seeds,
@@ -122,8 +122,8 @@ pub(super) fn check_again(level: Level, seed: u64, check: &str, limits: &LimitAr
 }
 
 /// Prints each group of failures to stderr, with the command that repeats its fastest seed.
-pub(super) fn failures(full: &FullSummary, level: Level, limits: &LimitArgs) {
-    let summary = &full.released;
+pub(super) fn failures(full: &SearchResult, level: Level, limits: &LimitArgs) {
+    let summary = &full.totals;
     for (rule, group) in full.groups() {
         let named: Vec<String> = group.seeds.iter().take(SEEDS_NAMED).map(u64::to_string).collect();
         let more = if group.seeds.len() > SEEDS_NAMED { " ..." } else { "" };
@@ -181,7 +181,7 @@ pub(super) fn all_reached(summary: &Summary, format: Format) -> bool {
 }
 
 /// Whether each rule of the level had something to judge often enough. Lists the others on stderr.
-pub(super) fn all_judged(full: &FullSummary, level: Level) -> bool {
+pub(super) fn all_judged(full: &SearchResult, level: Level) -> bool {
     let idle = full.idle_rules(level == Level::Core);
     if idle.is_empty() {
         return true;
@@ -189,7 +189,7 @@ pub(super) fn all_judged(full: &FullSummary, level: Level) -> bool {
 
     eprintln!("\nFAILED  these rules had something to judge in fewer than one seed of {SEEDS_FOR_A_RULE}:");
     for (rule, seeds) in idle {
-        eprintln!("  {seeds:>6} of {}  {}", full.released.seeds, rule.name());
+        eprintln!("  {seeds:>6} of {}  {}", full.totals.seeds, rule.name());
     }
     false
 }
@@ -201,13 +201,13 @@ pub(super) fn open_junit(path: &Path) -> anyhow::Result<()> {
 }
 
 /// Writes a JUnit report with one test case for each rule, and one for determinism.
-pub(super) fn junit(full: &FullSummary, level: Level, path: &Path) -> anyhow::Result<()> {
-    let summary = &full.released;
+pub(super) fn junit(full: &SearchResult, level: Level, path: &Path) -> anyhow::Result<()> {
+    let summary = &full.totals;
     let mut report = Report::new("quorate-sim");
     report.set_time(summary.wall);
     let mut suite = TestSuite::new(format!("{} level, {} seeds", level.name(), summary.seeds));
     let groups = full.groups();
-    for rule in FullRule::all() {
+    for &rule in Invariant::ALL {
         let mut status = TestCaseStatus::success();
         if let Some(group) = groups.get(&rule) {
             status = TestCaseStatus::non_success(NonSuccessKind::Failure);

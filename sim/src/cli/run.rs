@@ -12,7 +12,7 @@ use crate::{
         arguments::{Shard, length_of_time, seeds, shard},
         panics::keep_panics,
     },
-    oracle::FullRule,
+    oracle::Invariant,
     reports::{
         repro,
         results::{Commit, FinishedSearch, ResultFile, Timestamp, parse_commit, records_by_rule},
@@ -20,7 +20,7 @@ use crate::{
     runner::{
         run::{Job, Level, search},
         shrink::Options,
-        summary::{FullSummary, Summary},
+        summary::{SearchResult, Summary},
     },
 };
 use clap::Args;
@@ -159,7 +159,7 @@ pub(super) fn run_seeds(args: &RunArgs) -> anyhow::Result<ExitStatus> {
         let check_again = |seed, check: &str| report::check_again(level, seed, check, &args.limits);
         let groups = summary.groups();
         let job = &job;
-        let summary = &summary.released;
+        let summary = &summary.totals;
         let commit = &commit;
         let at = Timestamp::now();
         let replay = &replay;
@@ -169,9 +169,9 @@ pub(super) fn run_seeds(args: &RunArgs) -> anyhow::Result<ExitStatus> {
         file.append(&records_by_rule(&search, &groups, &plans))
     });
 
-    let misses_marks = args.all_marks && !report::all_reached(&summary.released, args.output);
+    let misses_marks = args.all_marks && !report::all_reached(&summary.totals, args.output);
     let has_idle_rules = args.all_rules && !report::all_judged(&summary, level);
-    let ended = match ExitStatus::of_all(&summary.released) {
+    let ended = match ExitStatus::of_all(&summary.totals) {
         ExitStatus::Clean if misses_marks || has_idle_rules => ExitStatus::Violation,
         ended => ended,
     };
@@ -191,7 +191,7 @@ fn ended_with(ended: ExitStatus, written: [anyhow::Result<()>; 2]) -> anyhow::Re
 }
 
 /// Runs a job, and shows its progress on a terminal.
-pub(super) fn with_progress(job: &Job) -> FullSummary {
+pub(super) fn with_progress(job: &Job) -> SearchResult {
     keep_panics();
     let live = std::io::stderr().is_terminal();
     let summary = search(job, |summary| {
@@ -225,14 +225,14 @@ fn progress(summary: &Summary, job: &Job) -> String {
 }
 
 /// Shrinks the fastest failing seed of each violated rule. Returns the files of the plans by rule, and prints errors of writing.
-fn shrink_failures(summary: &FullSummary, level: Level, args: &RunArgs) -> BTreeMap<FullRule, PathBuf> {
+fn shrink_failures(summary: &SearchResult, level: Level, args: &RunArgs) -> BTreeMap<Invariant, PathBuf> {
     let mut plans = BTreeMap::new();
     let threads = threads(args.jobs);
     let options = Options { level, budget: args.shrink_budget, threads, progress: &show };
     for (rule, group) in summary.groups() {
-        let plan = level.full_plan(group.fastest, &args.limits.limits());
+        let plan = level.plan_of(group.fastest, &args.limits.limits());
         keep_panics();
-        let made = repro::make_full(&plan, options, &args.repro);
+        let made = repro::shrink_and_write(&plan, options, &args.repro);
         let _ = std::panic::take_hook();
         clear();
         match made {

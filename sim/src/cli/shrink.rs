@@ -12,7 +12,7 @@ use crate::{
     reports::repro,
     runner::{
         run::Level,
-        shrink::{FullShrunk, Options, Progress, Row, Shrunk, full_table},
+        shrink::{Options, Progress, Row, Shrunk, ShrunkRun, shrink_each_bug},
     },
 };
 use clap::Args;
@@ -83,7 +83,7 @@ pub(super) fn shrink(args: &ShrinkArgs) -> anyhow::Result<ExitStatus> {
     // Otherwise the settings of an older plan could not be shrunk.
     let plan = which.read(level, &args.limits)?.with_named_settings();
     keep_panics();
-    let made = repro::make_full(&plan, options, &args.out);
+    let made = repro::shrink_and_write(&plan, options, &args.out);
     let _ = std::panic::take_hook();
     clear();
     let made = made?;
@@ -107,7 +107,7 @@ fn bugs(args: &ShrinkArgs, options: Options<'_>) -> anyhow::Result<ExitStatus> {
         );
     }
     keep_panics();
-    let rows = full_table(&args.seeds, &args.limits.limits(), options, |bug, found| {
+    let rows = shrink_each_bug(&args.seeds, &args.limits.limits(), options, |bug, found| {
         clear();
         match args.output {
             Format::Text => println!("{}", line(bug, found)),
@@ -147,8 +147,8 @@ fn medians(rows: &[Row]) -> [u64; 3] {
     ]
 }
 
-fn line(bug: &str, found: Option<&(u64, FullShrunk)>) -> String {
-    let Some((seed, FullShrunk { released: shrunk, violation, .. })) = found else {
+fn line(bug: &str, found: Option<&(u64, ShrunkRun)>) -> String {
+    let Some((seed, ShrunkRun { figures: shrunk, violation, .. })) = found else {
         return format!("{bug:<34}  not found");
     };
     format!(

@@ -7,7 +7,7 @@ use crate::{
         reached_marks::{Marks, Reached},
         seed_set::Seeds,
     },
-    plan::{FaultKind, FullPlan, Limits},
+    plan::{FaultKind, Limits, RunPlan},
 };
 use std::collections::BTreeMap;
 
@@ -57,7 +57,7 @@ fn kinds(seeds: &Seeds, limits: &Limits) -> BTreeMap<&'static str, Seeds> {
     let mut kinds: BTreeMap<&'static str, Seeds> =
         FaultKind::NAMES.iter().map(|name| (*name, Seeds::default())).collect();
     for seed in seeds.iter() {
-        for kind in FullPlan::generate(seed, limits, false).kinds() {
+        for kind in RunPlan::generate(seed, limits, false).kinds() {
             kinds.entry(kind).or_default().insert(seed);
         }
     }

@@ -3,16 +3,16 @@
 use super::{BugArgs, ExitStatus, report::Format};
 use crate::{
     common::panics::keep_panics,
-    machines::tapes::{CheckError, Checked, check_full},
+    machines::tapes::{CheckError, Checked, check_steps},
     world::describe,
 };
 use anyhow::Context;
 use bytes::Bytes;
 use clap::Args;
 use quorate_core::{
-    contract::{FullInput, Output},
+    contract::{NodeInput, Output},
     raft::Role,
-    tape::{Difference, FullStep, TapeError},
+    tape::{Difference, TapeError, TapeStep},
 };
 use std::{
     io::Write,
@@ -53,7 +53,7 @@ pub(super) fn tape(args: &TapeArgs) -> anyhow::Result<ExitStatus> {
     let mut out = std::io::BufWriter::new(std::io::stdout().lock());
     let mut last = None;
     let replayed = catch_unwind(AssertUnwindSafe(|| {
-        check_full(Bytes::from(bytes), |step| {
+        check_steps(Bytes::from(bytes), |step| {
             last = Some((step.number, step.offset, step.input.clone()));
             if args.print && step.number >= args.from {
                 // Fails only if the reader has closed the pipe.
@@ -128,10 +128,10 @@ fn say_version(version: &str) {
 fn say_different(
     args: &TapeArgs,
     difference: &Difference,
-    last: Option<&FullInput>,
+    last: Option<&NodeInput>,
 ) -> anyhow::Result<ExitStatus> {
     let Difference { step, offset, now, input: _, expected, found, outputs } = difference;
-    let input = last.map_or_else(|| "the start".to_owned(), describe::full_input);
+    let input = last.map_or_else(|| "the start".to_owned(), describe::node_input);
     let outputs: Vec<String> = outputs.iter().map(|output| short(&describe_output(output))).collect();
     if args.output == Format::Json {
         println!(
@@ -159,9 +159,9 @@ fn say_unreadable(args: &TapeArgs, error: TapeError) -> anyhow::Result<ExitStatu
     Err(error).with_context(|| args.file.display().to_string())
 }
 
-fn say_panic(args: &TapeArgs, last: Option<(u64, u64, FullInput)>) -> ExitStatus {
+fn say_panic(args: &TapeArgs, last: Option<(u64, u64, NodeInput)>) -> ExitStatus {
     let (step, offset, what) = last.map_or((0, 0, "the start".to_owned()), |(step, offset, input)| {
-        (step, offset, describe::full_input(&input))
+        (step, offset, describe::node_input(&input))
     });
     if args.output == Format::Json {
         let value = serde_json::json!({
@@ -175,20 +175,20 @@ fn say_panic(args: &TapeArgs, last: Option<(u64, u64, FullInput)>) -> ExitStatus
 }
 
 /// A step as a line of JSON.
-fn input(step: &FullStep) -> serde_json::Value {
+fn input(step: &TapeStep) -> serde_json::Value {
     serde_json::json!({
         "event": "input", "input": step.number, "offset": step.offset,
-        "seconds": step.now.time.0 as f64 / 1e9, "what": describe::full_input(&step.input),
+        "seconds": step.now.time.0 as f64 / 1e9, "what": describe::node_input(&step.input),
         "fed": step.fed,
         "chain": step.chain.map(|chain| format!("{chain:016x}")),
     })
 }
 
 /// A step as a line of text.
-fn line(step: &FullStep) -> String {
+fn line(step: &TapeStep) -> String {
     let chain = step.chain.map_or_else(|| "unfinished".to_owned(), |chain| format!("{chain:016x}"));
     let time = step.now.time.0 as f64 / 1e9;
-    format!("{:>8} {time:>14.6}  {chain:>16}  {}", step.number, short(&describe::full_input(&step.input)))
+    format!("{:>8} {time:>14.6}  {chain:>16}  {}", step.number, short(&describe::node_input(&step.input)))
 }
 
 fn describe_output(output: &Output) -> String {

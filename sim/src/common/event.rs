@@ -3,7 +3,7 @@
 use crate::common::{endpoint::Endpoint, queue::Queue};
 use bytes::Bytes;
 use quorate_core::{
-    FullInput, Input,
+    Input, NodeInput,
     agent::ProcessEvent,
     contract::LogPosition,
     types::{CallKey, Index, NodeId, RequestKey, WriteId},
@@ -125,17 +125,17 @@ pub enum Event {
 
 /// Any event. [`Event`] is released, so a new one is a variant here.
 #[derive(Clone, Debug)]
-pub(crate) enum FullEvent {
+pub(crate) enum WorldEvent {
     Released(Event),
     /// Like [`Event::Step`], with any input.
     Step {
         master: u8,
         run: u64,
-        input: Box<FullInput>,
+        input: Box<NodeInput>,
     },
 }
 
-impl From<Event> for FullEvent {
+impl From<Event> for WorldEvent {
     fn from(event: Event) -> Self {
         Self::Released(event)
     }
@@ -143,11 +143,11 @@ impl From<Event> for FullEvent {
 
 /// The events to come.
 #[derive(Default)]
-pub(crate) struct Events(pub(crate) Queue<FullEvent>);
+pub(crate) struct Events(pub(crate) Queue<WorldEvent>);
 
 impl Events {
     /// Adds an event at this time, in nanoseconds.
-    pub(crate) fn push(&mut self, time: u64, event: impl Into<FullEvent>) {
+    pub(crate) fn push(&mut self, time: u64, event: impl Into<WorldEvent>) {
         self.0.push(time, event.into());
     }
 }

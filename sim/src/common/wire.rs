@@ -3,38 +3,44 @@
 
 use bytes::{Buf as _, Bytes};
 use prost::DecodeError;
+use quorate_core::{codec, command::LogProposal, level::FEATURE_LEVEL};
 use quorate_proto::{v1 as pb, v2, wire::Wire};
 
 /// The first byte of a message of `quorate.v2`. No protobuf message begins with it, because no field has the number 0.
-const ADDED: u8 = 0;
+const V2_PREFIX: u8 = 0;
 
 /// A message of either package.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Either<Released, Added> {
-    Released(Released),
-    Added(Added),
+pub(crate) enum Either<V1, V2> {
+    V1(V1),
+    V2(V2),
 }
 
 /// The request of a client.
 pub(crate) type Request = Either<pb::client_request::Body, v2::AddedRequest>;
 
-impl<Released: Wire, Added: Wire> Either<Released, Added> {
+impl<V1: Wire, V2: Wire> Either<V1, V2> {
     pub(crate) fn decode(mut bytes: Bytes) -> Result<Self, DecodeError> {
-        if bytes.first() != Some(&ADDED) {
-            return Released::decode(bytes).map(Self::Released);
+        if bytes.first() != Some(&V2_PREFIX) {
+            return V1::decode(bytes).map(Self::V1);
         }
 
         bytes.advance(1);
-        Added::decode(bytes).map(Self::Added)
+        V2::decode(bytes).map(Self::V2)
     }
 }
 
-/// The bytes of the added message if there is one, and else those of the released one.
-pub(crate) fn encode(released: &impl Wire, added: Option<&impl Wire>) -> Bytes {
-    match added {
-        Some(added) => [&[ADDED], &added.encode_to_vec()[..]].concat().into(),
-        None => released.encode_to_vec().into(),
+/// The bytes of the message of `quorate.v2` if there is one, and else those of the message of `quorate.v1`.
+pub(crate) fn encode(v1: &impl Wire, v2: Option<&impl Wire>) -> Bytes {
+    match v2 {
+        Some(v2) => [&[V2_PREFIX], &v2.encode_to_vec()[..]].concat().into(),
+        None => v1.encode_to_vec().into(),
     }
+}
+
+/// The proposal in a log entry, if it has one. Bytes that do not decode violate an invariant when they are committed.
+pub(crate) fn proposal(data: &Bytes) -> Option<LogProposal> {
+    if data.is_empty() { None } else { codec::decode_proposal(data, FEATURE_LEVEL).ok() }
 }
 
 /// A master's answer, with what a real connection carries beside it.
@@ -76,7 +82,7 @@ impl Answer {
     }
 
     /// What the client library hands to a caller that reads tails.
-    pub(crate) fn into_full(self) -> v2::FullReply {
+    pub(crate) fn into_reply(self) -> v2::FullReply {
         v2::FullReply::new(self.reply, self.tail.unwrap_or_default())
     }
 }

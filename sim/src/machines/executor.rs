@@ -11,7 +11,7 @@ use crate::{
 };
 use bytes::Bytes;
 use quorate_core::{
-    agent::{Agent, AgentConfig, AgentInput, FullAgentInput},
+    agent::{Agent, AgentConfig, AgentInput, ExecutorInput},
     limits::HEARTBEATS_INFLIGHT,
     offer,
     types::{AttemptId, CallKey, ClusterId, ExecutorId, RequestKey, Time},
@@ -118,7 +118,7 @@ pub struct Executor {
     pub(crate) spoilers: u32,
     /// While its agent restarts in place: what that has handed over.
     pub(crate) handover: Option<Vec<u8>>,
-    input_buffer: InputBuffer<FullAgentInput>,
+    input_buffer: InputBuffer<ExecutorInput>,
     next_call: u64,
 }
 
@@ -179,9 +179,9 @@ impl Executor {
     }
 
     /// Keeps an input until the agent continues.
-    pub(crate) fn hold(&mut self, input: FullAgentInput) {
+    pub(crate) fn hold(&mut self, input: ExecutorInput) {
         match input {
-            FullAgentInput::Released(input) => self.held.push(input),
+            ExecutorInput::Released(input) => self.held.push(input),
             added => self.input_buffer.push(&self.held, added),
         }
     }
@@ -192,7 +192,7 @@ impl Executor {
     }
 
     /// Takes those inputs.
-    pub(crate) fn take_held(&mut self) -> Vec<FullAgentInput> {
+    pub(crate) fn take_held(&mut self) -> Vec<ExecutorInput> {
         self.input_buffer.take_with(&mut self.held)
     }
 

@@ -2,9 +2,9 @@
 //! type, so this buffer stores the other inputs, and merges both lists in arrival order.
 
 /// Added inputs, each with the number of released ones before it.
-pub(crate) struct InputBuffer<Full>(Vec<(usize, Full)>);
+pub(crate) struct InputBuffer<Open>(Vec<(usize, Open)>);
 
-impl<Full> InputBuffer<Full> {
+impl<Open> InputBuffer<Open> {
     pub(crate) const fn new() -> Self {
         Self(Vec::new())
     }
@@ -14,12 +14,12 @@ impl<Full> InputBuffer<Full> {
     }
 
     /// Holds an input that comes behind these released ones.
-    pub(crate) fn push<Released>(&mut self, before: &[Released], input: Full) {
+    pub(crate) fn push<Released>(&mut self, before: &[Released], input: Open) {
         self.0.push((before.len(), input));
     }
 
     /// Takes the inputs of both lists, in the order in which they came.
-    pub(crate) fn take_with<Released: Into<Full>>(&mut self, released: &mut Vec<Released>) -> Vec<Full> {
+    pub(crate) fn take_with<Released: Into<Open>>(&mut self, released: &mut Vec<Released>) -> Vec<Open> {
         let mut added = core::mem::take(&mut self.0).into_iter().peekable();
         let mut all = Vec::new();
 

@@ -18,7 +18,7 @@ use crate::{
     },
 };
 use quorate_core::{
-    FullInput, Input, Node,
+    Input, Node, NodeInput,
     contract::Config,
     node::Divergence,
     point::{Failpoint, FaultPoint},
@@ -36,7 +36,7 @@ pub const WIPED_STORAGE: u64 = 1_000;
 pub struct Waiting {
     /// Who sent it.
     pub origin: Origin,
-    /// The request. Of one of `quorate.v2`, it is the closest of `quorate.v1`.
+    /// The request. One of `quorate.v2` is held as its counterpart in `quorate.v1`, or without a body.
     pub request: Box<pb::ClientRequest>,
     /// The highest term that a quorum had when the request arrived.
     pub quorum_term: Term,
@@ -84,6 +84,8 @@ pub struct Master {
     pub wake: u64,
     /// Requests that wait for their answers.
     pub requests: BTreeMap<RequestKey, Waiting>,
+    /// Those of the waiting requests that are of `quorate.v2`.
+    pub(crate) v2_requests: BTreeMap<RequestKey, v2::AddedRequest>,
     /// Requests whose clients have stopped waiting. An answer may still come.
     pub left: BTreeSet<RequestKey>,
     /// By fingerprint: how often a request has come from clients without being forwarded yet.
@@ -149,7 +151,7 @@ pub struct Master {
     pub(crate) provenance: Option<Box<v2::Provenance>>,
     /// Like `points`, for the fault points that the released type of that field cannot hold.
     later_points: Vec<(usize, FaultPoint, u32)>,
-    input_buffer: InputBuffer<FullInput>,
+    input_buffer: InputBuffer<NodeInput>,
     next_request: u64,
 }
 
@@ -178,6 +180,7 @@ impl Master {
             clock: Clock::new(&plan.clocks[usize::from(place)]),
             wake: u64::MAX,
             requests: BTreeMap::new(),
+            v2_requests: BTreeMap::new(),
             left: BTreeSet::new(),
             direct: BTreeMap::new(),
             forwarded: BTreeMap::new(),
@@ -338,9 +341,9 @@ impl Master {
     }
 
     /// Keeps an input until the process continues.
-    pub(crate) fn hold(&mut self, input: FullInput) {
+    pub(crate) fn hold(&mut self, input: NodeInput) {
         match input {
-            FullInput::Released(input) => self.held.push(input),
+            NodeInput::Released(input) => self.held.push(input),
             added => self.input_buffer.push(&self.held, added),
         }
     }
@@ -351,7 +354,7 @@ impl Master {
     }
 
     /// Takes those inputs.
-    pub(crate) fn take_held(&mut self) -> Vec<FullInput> {
+    pub(crate) fn take_held(&mut self) -> Vec<NodeInput> {
         self.input_buffer.take_with(&mut self.held)
     }
 
@@ -377,6 +380,7 @@ impl Master {
         self.calls.clear();
         self.left.clear();
         self.direct.clear();
+        self.v2_requests.clear();
         core::mem::take(&mut self.requests)
     }
 

@@ -2,8 +2,11 @@
 
 use crate::common::panics::panic_text;
 use anyhow::Context;
+/// The former name of [`check_steps`].
+pub use check_steps as check_full;
+
 use bytes::Bytes;
-use quorate_core::tape::{Difference, FullStep, Replay, Step, Tape, TapeError};
+use quorate_core::tape::{Difference, Replay, Step, Tape, TapeError, TapeStep};
 use std::{
     collections::BTreeMap,
     panic::{AssertUnwindSafe, catch_unwind},
@@ -73,8 +76,8 @@ impl Tapes {
 /// How many inputs a tape has, or why its outputs differ.
 fn inputs_of(bytes: Bytes) -> Result<u64, String> {
     let mut last = None;
-    let seen = |step: &FullStep| last = Some((step.number, step.chain.is_none()));
-    match catch_unwind(AssertUnwindSafe(|| check_full(bytes, seen))) {
+    let seen = |step: &TapeStep| last = Some((step.number, step.chain.is_none()));
+    match catch_unwind(AssertUnwindSafe(|| check_steps(bytes, seen))) {
         Ok(Ok(checked)) if checked.torn_bytes > 0 => Err(format!("{} torn bytes", checked.torn_bytes)),
         Ok(Ok(checked)) => Ok(checked.steps),
         Ok(Err(error)) => Err(error.to_string()),
@@ -124,7 +127,7 @@ pub fn check(bytes: Bytes, mut seen: impl FnMut(&Step)) -> Result<Checked, Check
     // Only a tape can make a `Step`, so a second one is read along. Its one error is an added input: the first has read the record.
     let mut along = Tape::open(bytes.clone())?;
 
-    check_full(bytes, |_| {
+    check_steps(bytes, |_| {
         if let Ok(Some(step)) = along.next_step() {
             seen(&step);
         }
@@ -135,14 +138,14 @@ pub fn check(bytes: Bytes, mut seen: impl FnMut(&Step)) -> Result<Checked, Check
 ///
 /// # Errors
 /// The tape cannot be read, or the first difference.
-pub fn check_full(bytes: Bytes, mut seen: impl FnMut(&FullStep)) -> Result<Checked, CheckError> {
+pub fn check_steps(bytes: Bytes, mut seen: impl FnMut(&TapeStep)) -> Result<Checked, CheckError> {
     let mut tape = Tape::open(bytes)?;
     let begin = tape.start().now.time;
     let mut replay = Replay::begin(&tape).map_err(CheckError::Different)?;
     let (mut steps, mut span, mut unfinished) = (0, 0, false);
-    while let Some(step) = tape.next_full_step()? {
+    while let Some(step) = tape.read_step()? {
         seen(&step);
-        replay.take_full(&step).map_err(CheckError::Different)?;
+        replay.replay_step(&step).map_err(CheckError::Different)?;
         (steps, unfinished) = (step.number, step.chain.is_none());
         span = step.now.time.0.saturating_sub(begin.0);
     }

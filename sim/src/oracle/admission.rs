@@ -1,15 +1,15 @@
 //! Checks entries and answers against the model of users and roles.
 
 use super::{
-    Ledger, Rule,
-    reading::{brief, is_denial, refusal, request_id, short},
+    Invariant, Ledger,
+    reading::{RequestView, is_denial, refusal, short},
     reference::Reference,
     rights::{Needs, one},
 };
 use crate::metrics::situation::Situation;
 use pb::{client_reply::Body, client_request::Body as Ask};
 use quorate_core::{
-    command::{Command, Proposal},
+    command::{LogCommand, LogProposal},
     state::NOBODY,
     types::Index,
 };
@@ -21,15 +21,14 @@ impl Reference {
     pub(super) fn admitted(
         &mut self,
         ledger: &mut Ledger,
-        named: Option<&pb::Caller>,
-        proposal: &Proposal,
+        proposal: &LogProposal,
         reply: &pb::ClientReply,
     ) -> bool {
         let index = self.state.index();
         let session = proposal.request.map(|it| it.session.0);
         let command = &proposal.command;
         let model = self.rights.at(index);
-        let caller = named.unwrap_or(&NOBODY);
+        let caller = proposal.caller.as_deref().unwrap_or(&NOBODY);
         let told = || {
             format!(
                 "entry {index} of {caller:?}, {}, is answered {}; {model:?}",
@@ -40,18 +39,21 @@ impl Reference {
 
         if session.is_some() && model.enabled {
             let is_own = model.allows(caller, session, || Some(Vec::new()));
-            ledger.hold(Rule::SessionOwned, is_own || is_denial(reply), told);
+            ledger.check(Invariant::SessionOwned, is_own || is_denial(reply), told);
             if !is_own {
                 return false;
             }
         }
 
-        let is_of_client = named.is_some() || session.is_some() || matches!(command, Command::Keys { .. });
+        let is_of_client = proposal.caller.is_some()
+            || session.is_some()
+            || matches!(command, LogCommand::Keys { .. } | LogCommand::PutBatch { .. });
         if is_of_client && self.is_asked_anew(proposal, reply) {
-            let closed = if let Command::CloseSession { session } = command { Some(session.0) } else { None };
+            let closed =
+                if let LogCommand::CloseSession { session } = command { Some(session.0) } else { None };
             let allowed = model.allows(caller, closed, || Needs(&self.etcd, index).of_command(command));
-            let rule = if allowed { Rule::RightHonoured } else { Rule::RightNeeded };
-            ledger.hold_at_stake(rule, model.enabled, allowed != is_denial(reply), told);
+            let rule = if allowed { Invariant::RightHonoured } else { Invariant::RightNeeded };
+            ledger.check_at_stake(rule, model.enabled, allowed != is_denial(reply), told);
 
             let (used, gets_owner) = match &reply.body {
                 Some(Body::OpenSession(open)) => {
@@ -71,7 +73,7 @@ impl Reference {
                 }
                 self.rights.from(index).owners.insert(session, caller.user.clone());
             }
-            if let (Command::Users { change }, None) = (command, refusal(reply)) {
+            if let (LogCommand::Users { change }, None) = (command, refusal(reply)) {
                 self.rights.from(index).change(index.0, *change.clone());
             }
         }
@@ -80,17 +82,17 @@ impl Reference {
     }
 
     /// Checks an answer against who its client really is.
-    pub fn told(
+    pub(crate) fn check_caller(
         &self,
         ledger: &mut Ledger,
         caller: &pb::Caller,
-        request: &pb::ClientRequest,
+        request: RequestView<'_>,
         reply: &pb::ClientReply,
     ) {
-        let (index @ Index(1..), Some(ask)) = (Index(reply.index), &request.body) else { return };
+        let index @ Index(1..) = Index(reply.index) else { return };
         let model = self.rights.at(index);
-        let id = request_id(request);
-        let told = || format!("{} of {caller:?} is answered {}; {model:?}", brief(request), short(reply));
+        let id = request.id();
+        let told = || format!("{} of {caller:?} is answered {}; {model:?}", request.brief(), short(reply));
         if let Some(Body::ListJobs(list)) = &reply.body {
             let may_read = |id: &&str| {
                 model.allows(caller, None, || {
@@ -99,17 +101,18 @@ impl Reference {
             };
             let listed =
                 BTreeSet::from_iter(list.jobs.iter().filter_map(|it| Some(it.job.as_ref()?.id.as_str())));
-            ledger.hold_at_stake(Rule::RightNeeded, model.enabled, listed.iter().all(may_read), told);
+            ledger.check_at_stake(Invariant::RightNeeded, model.enabled, listed.iter().all(may_read), told);
 
-            let is_whole = *ask == Ask::ListJobs(pb::ListJobsRequest::default()) && !list.more;
+            let is_whole =
+                request.body() == Some(&Ask::ListJobs(pb::ListJobsRequest::default())) && !list.more;
             let there = self
                 .jobs
                 .history
                 .keys()
                 .map(String::as_str)
                 .filter(|id| self.jobs.job_at(id, index).is_some());
-            ledger.hold_at_stake(
-                Rule::RightHonoured,
+            ledger.check_at_stake(
+                Invariant::RightHonoured,
                 model.enabled,
                 !is_whole || there.filter(may_read).all(|id| listed.contains(id)),
                 told,
@@ -117,19 +120,20 @@ impl Reference {
             return;
         }
 
-        let allowed =
-            || model.allows(caller, id.map(|it| it.session), || Needs(&self.etcd, index).of_request(ask));
+        // The simulated requests that only `quorate.v2` has all need the role root.
+        let needs = || Needs(&self.etcd, index).of_request(request.body()?);
+        let allowed = || model.allows(caller, id.map(|it| it.session), needs);
         if is_denial(reply) {
-            ledger.hold(Rule::RightHonoured, !allowed(), told);
+            ledger.check(Invariant::RightHonoured, !allowed(), told);
             let first =
                 id.and_then(|it| self.requests.get(&(it.session, it.sequence))).filter(|it| it.index < index);
             let is_own = |it: &pb::RequestId| {
                 model.owners.contains_key(&it.session)
                     && model.allows(caller, Some(it.session), || Some(Vec::new()))
             };
-            ledger.hold(Rule::AppliedOnce, first.is_none() || !id.is_some_and(is_own), told);
+            ledger.check(Invariant::AppliedOnce, first.is_none() || !id.is_some_and(is_own), told);
         } else if id.is_none() {
-            ledger.hold(Rule::RightNeeded, allowed(), told);
+            ledger.check(Invariant::RightNeeded, allowed(), told);
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Checks how an agent follows calls and desired sets, in whatever order they arrive.
 
-use super::{Ledger, Rule};
+use super::{Invariant, Ledger};
 use crate::{common::fixtures::SYSTEM_JOBS, metrics::situation::Situation};
 use pb::{AttemptPhase, executor_call::Body as Call, executor_call_reply::Body as Answer};
 use quorate_core::{
@@ -130,7 +130,7 @@ impl AgentRules {
         if matches!(reply.body, None | Some(Answer::Refusal(_))) {
             return view.instruction = None;
         }
-        ledger.hold(Rule::CallOfOther, !view.other, || {
+        ledger.check(Invariant::CallOfOther, !view.other, || {
             format!("machine {} takes a call that is for another registration", machine.0)
         });
         let (id, index) = match &view.instruction {
@@ -139,7 +139,7 @@ impl AgentRules {
         };
         let over = index <= view.seen && !view.named.contains_key(&id) && !view.held.contains_key(&id);
         if matches!(view.instruction, Some(Instruction::Begin(..))) {
-            ledger.hold(Rule::OldCall, !over, || {
+            ledger.check(Invariant::OldCall, !over, || {
                 format!(
                     "machine {} takes a call for {id} of index {index}; a set of {} does not name it",
                     machine.0, view.seen
@@ -218,7 +218,7 @@ fn instruction_in(call: &pb::ExecutorCall) -> Option<Instruction> {
 /// Checks that an attempt that is to stop does so, if the agent has it.
 fn stops(ledger: &mut Ledger, machine: u8, id: &AttemptId, held: &BTreeMap<AttemptId, AttemptPhase>) {
     let phase = held.get(id).copied();
-    ledger.hold(Rule::StopObeyed, phase.is_none_or(stopping), || {
+    ledger.check(Invariant::StopObeyed, phase.is_none_or(stopping), || {
         format!("machine {machine} is to stop {id}, and keeps it {phase:?}")
     });
 }
@@ -250,7 +250,7 @@ impl AgentView {
         let gone = self.held.iter().find(|(id, phase)| {
             **phase == AttemptPhase::Running && held.get(id).is_none_or(|after| after != *phase)
         });
-        ledger.hold(Rule::OlderSet, brought.is_none() && gone.is_none(), || {
+        ledger.check(Invariant::OlderSet, brought.is_none() && gone.is_none(), || {
             format!(
                 "machine {machine} has seen the set of {}; that of {index} brings {} and ends {}",
                 self.seen,
@@ -273,7 +273,7 @@ impl AgentView {
         let left = held
             .iter()
             .find(|(id, phase)| !wanted.contains_key(id) && !late(id) && **phase != AttemptPhase::Stopping);
-        ledger.hold(Rule::Undesired, left.is_none(), || {
+        ledger.check(Invariant::Undesired, left.is_none(), || {
             let kept = left.map_or_else(String::new, |(id, phase)| format!("{id} {phase:?}"));
             format!("machine {machine} keeps {kept}; the set of {index} does not name it")
         });

@@ -196,16 +196,16 @@ impl Watched {
     }
 
     /// Checks that this rule is violated, with these words in the message.
-    fn broken(&self, rule: Rule, words: &[&str]) {
+    fn broken(&self, rule: Invariant, words: &[&str]) {
         let violation = self.ledger.violation.as_ref().expect("a rule is broken");
-        assert_eq!(violation.rule, rule, "{}", violation.message);
+        assert_eq!(violation.rule.widen(), rule, "{}", violation.message);
         for word in words {
             assert!(violation.message.contains(word), "{word:?} is not in {:?}", violation.message);
         }
     }
 
     /// How often a rule was checked.
-    fn looked(&self, rule: Rule) -> u64 {
+    fn looked(&self, rule: Invariant) -> u64 {
         self.ledger.looked()[rule.name()]
     }
 
@@ -233,7 +233,13 @@ fn an_agent_that_does_as_it_is_told_breaks_nothing_and_every_rule_looks() {
     agent.told(10, &[]);
     agent.step(AgentInput::Shutdown);
     agent.clean();
-    for rule in [Rule::CallOfOther, Rule::OldCall, Rule::OlderSet, Rule::Undesired, Rule::StopObeyed] {
+    for rule in [
+        Invariant::CallOfOther,
+        Invariant::OldCall,
+        Invariant::OlderSet,
+        Invariant::Undesired,
+        Invariant::StopObeyed,
+    ] {
         assert!(agent.looked(rule) > 0, "{} was never looked at", rule.name());
     }
 }
@@ -246,7 +252,7 @@ fn a_call_for_another_registration_is_not_taken() {
     agent.clean();
     assert!(matches!(agent.replies[0].body, Some(Answer::Refusal(_))), "{:?}", agent.replies);
     agent.takes(&call);
-    agent.broken(Rule::CallOfOther, &["machine 3", "another registration"]);
+    agent.broken(Invariant::CallOfOther, &["machine 3", "another registration"]);
 }
 
 #[test]
@@ -260,7 +266,7 @@ fn a_call_of_another_incarnation_is_not_taken() {
         header.incarnation ^= 1;
     }
     agent.takes(&call);
-    agent.broken(Rule::CallOfOther, &["machine 3"]);
+    agent.broken(Invariant::CallOfOther, &["machine 3"]);
 }
 
 #[test]
@@ -276,7 +282,7 @@ fn a_call_starts_nothing_that_a_newer_set_no_longer_names() {
     }
     let call = agent.pre_dispatch(EXECUTOR, 8, &two);
     agent.takes(&call);
-    agent.broken(Rule::OldCall, &["job/1", "index 8", "a set of 8"]);
+    agent.broken(Invariant::OldCall, &["job/1", "index 8", "a set of 8"]);
 }
 
 #[test]
@@ -287,7 +293,7 @@ fn a_refused_call_breaks_nothing() {
     agent.step(call);
     assert!(matches!(agent.replies[0].body, Some(Answer::Refusal(_))), "{:?}", agent.replies);
     agent.clean();
-    assert_eq!(agent.looked(Rule::OldCall), 0);
+    assert_eq!(agent.looked(Invariant::OldCall), 0);
 }
 
 #[test]
@@ -299,7 +305,7 @@ fn a_set_that_is_older_brings_nothing() {
     agent.told(8, &[]);
     let older = agent.set(7, &[(&one, false)]);
     agent.becomes(&older, &other.agent);
-    agent.broken(Rule::OlderSet, &["set of 8", "that of 7", "job/0"]);
+    agent.broken(Invariant::OlderSet, &["set of 8", "that of 7", "job/0"]);
 }
 
 #[test]
@@ -316,7 +322,7 @@ fn a_set_that_is_older_ends_nothing() {
     assert_ne!(other.phase(&one), Some(AttemptPhase::Running));
     let older = agent.set(7, &[]);
     agent.becomes(&older, &other.agent);
-    agent.broken(Rule::OlderSet, &["brings nothing and ends job/0"]);
+    agent.broken(Invariant::OlderSet, &["brings nothing and ends job/0"]);
 }
 
 #[test]
@@ -328,7 +334,7 @@ fn an_attempt_missing_from_a_set_must_end() {
     agent.started(&two);
     let newer = agent.set(6, &[(&two, false)]);
     agent.ignore(&newer);
-    agent.broken(Rule::Undesired, &["job/0", "set of 6"]);
+    agent.broken(Invariant::Undesired, &["job/0", "set of 6"]);
 }
 
 #[test]
@@ -343,7 +349,7 @@ fn an_attempt_of_a_later_call_outlives_only_older_sets() {
     agent.clean();
     let after_the_call = agent.set(7, &[]);
     agent.ignore(&after_the_call);
-    agent.broken(Rule::Undesired, &["job/0", "set of 7"]);
+    agent.broken(Invariant::Undesired, &["job/0", "set of 7"]);
 }
 
 #[test]
@@ -354,7 +360,7 @@ fn a_set_that_stops_an_attempt_is_obeyed() {
     agent.started(&one);
     let stop = agent.set(6, &[(&one, true)]);
     agent.ignore(&stop);
-    agent.broken(Rule::StopObeyed, &["job/0", "Running"]);
+    agent.broken(Invariant::StopObeyed, &["job/0", "Running"]);
 }
 
 #[test]
@@ -369,7 +375,7 @@ fn a_call_that_stops_an_attempt_is_obeyed() {
     agent.clean();
     let call = agent.stop(6, &one);
     agent.ignore(&call);
-    agent.broken(Rule::StopObeyed, &["is to stop job/0", "Running"]);
+    agent.broken(Invariant::StopObeyed, &["is to stop job/0", "Running"]);
 }
 
 #[test]
@@ -379,7 +385,7 @@ fn a_shutdown_stops_everything() {
     agent.told(5, &[(&one, false)]);
     agent.started(&one);
     agent.ignore(&AgentInput::Shutdown);
-    agent.broken(Rule::StopObeyed, &["job/0", "Running"]);
+    agent.broken(Invariant::StopObeyed, &["job/0", "Running"]);
 }
 
 #[test]
@@ -397,7 +403,7 @@ fn another_run_of_a_machine_owes_nothing_to_the_one_before() {
     agent_rules.takes(again, &fresh.agent, &input);
     agent_rules.stepped(&mut agent.ledger, again, &fresh.agent);
     agent.clean();
-    assert_eq!((agent.looked(Rule::OlderSet), agent.looked(Rule::Undesired)), (0, 2));
+    assert_eq!((agent.looked(Invariant::OlderSet), agent.looked(Invariant::Undesired)), (0, 2));
 }
 
 #[test]

@@ -3,10 +3,10 @@
 pub use super::reading::{brief, request_id};
 
 use super::{
-    Consensus, Ledger, Reference, Rule, compat,
+    Consensus, Invariant, Ledger, Reference,
     fleet::Fleet,
     pages,
-    reading::{is_denial, refusal},
+    reading::{RequestView, is_denial, refusal},
 };
 use crate::{
     common::{event::Busy, fixtures::UNREACHED},
@@ -14,7 +14,7 @@ use crate::{
 };
 use bytes::Bytes;
 use quorate_core::{
-    command::Command,
+    command::LogCommand,
     contract::LeaseTimes,
     key_error::KeyError,
     level, limits,
@@ -22,6 +22,7 @@ use quorate_core::{
     types::{ExecutorId, Index},
 };
 use quorate_proto::v1::{self as pb, client_reply::Body, client_request::Body as Ask};
+use quorate_proto::v2::added_request::Body as AskV2;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The prefix of the keys of Quorate's own records.
@@ -90,6 +91,24 @@ pub fn confirmed(request: &pb::ClientRequest) -> bool {
     }
 }
 
+/// Like [`confirmed`], for a request of either package.
+pub(crate) fn needs_confirmation(request: RequestView<'_>) -> bool {
+    confirmed(request.v1)
+        || matches!(
+            request.v2_body(),
+            Some(
+                AskV2::ListChannels(_)
+                    | AskV2::GetVersion(_)
+                    | AskV2::GetTicks(_)
+                    | AskV2::Describe(_)
+                    | AskV2::GetSegment(_)
+                    | AskV2::ListQueryNodes(_)
+                    | AskV2::GetRoutes(_)
+                    | AskV2::ListGarbage(_)
+            )
+        )
+}
+
 /// Whether any master may answer from its own state.
 #[must_use]
 pub fn is_stale_read(request: &pb::ClientRequest) -> bool {
@@ -141,7 +160,7 @@ fn is_forged(request: &pb::ClientRequest) -> bool {
 
 /// The feature level that a request needs. For a change, the core's own check names it; one that it refuses needs none.
 pub(crate) fn level_needed(request: &pb::ClientRequest) -> u32 {
-    match (Command::from_request(request, &LeaseTimes::default()), &request.body) {
+    match (LogCommand::from_v1(request, &LeaseTimes::default()), &request.body) {
         (Ok(Some((_, command))), _) => command.level(),
         (Ok(None), Some(Ask::AllocateTimestamps(_))) => level::TIMESTAMPS_LEVEL,
         (Ok(None), Some(Ask::ReadFeed(_))) => level::TICKS_LEVEL,
@@ -157,34 +176,34 @@ pub(crate) fn level_needed(request: &pb::ClientRequest) -> u32 {
 
 /// Checks that a valid request is not refused as invalid, unless a cluster can be below the feature level that it needs.
 pub fn taken(ledger: &mut Ledger, request: &pb::ClientRequest, reply: &pb::ClientReply) {
-    taken_unless(ledger, request, reply, || level_needed(request) > level::FIRST_LEVEL);
+    taken_unless(ledger, request.into(), reply, || level_needed(request) > level::FIRST_LEVEL);
 }
 
 /// Like [`taken`]. `lacks_level`: whether the master that has decided was below the feature level that the request needs.
 pub(crate) fn taken_unless(
     ledger: &mut Ledger,
-    request: &pb::ClientRequest,
+    request: RequestView<'_>,
     reply: &pb::ClientReply,
     lacks_level: impl FnOnce() -> bool,
 ) {
     let invalid = refusal(reply).filter(|refusal| refusal.code() == pb::RefusalCode::Invalid);
-    if is_forged(request) {
-        ledger.hold(Rule::WrongRefused, invalid.is_some(), || {
-            format!("{} is answered {reply:?}", brief(request))
+    if is_forged(request.v1) {
+        ledger.check(Invariant::WrongRefused, invalid.is_some(), || {
+            format!("{} is answered {reply:?}", request.brief())
         });
         return;
     }
 
     // A recovered cluster may not have come to a timestamp that the lost one gave.
-    let is_lost = matches!(request.body, Some(Ask::Define(_))) && reply.index > limits::INHERITED_INDEXES;
+    let is_lost = matches!(request.body(), Some(Ask::Define(_))) && reply.index > limits::INHERITED_INDEXES;
     // In etcd's API, the text of an error is its name. The model of the keys checks these two.
     let is_modeled = |refusal: &pb::Refusal| {
         matches!(KeyError::of(&refusal.message), Some(KeyError::KeyNotFound | KeyError::TooManyOperations))
     };
 
     let is_right = invalid.is_none_or(|refusal| is_lost || is_modeled(refusal) || lacks_level());
-    ledger.hold(Rule::ValidTaken, is_right || !well_named(request), || {
-        format!("{} is refused as invalid: {invalid:?}", brief(request))
+    ledger.check(Invariant::ValidTaken, is_right || !well_named(request.v1), || {
+        format!("{} is refused as invalid: {invalid:?}", request.brief())
     });
 }
 
@@ -229,40 +248,21 @@ impl Answers {
         self.leaders_floors[&client]
     }
 
-    /// Checks an answer. `floor`: the value of [`floor`](Self::floor) at the first try of the request.
-    pub fn answered(
+    /// Checks an answer and the reason that came with it. `floor`: the value of [`floor`](Self::floor) at the
+    /// first try of the request.
+    pub(crate) fn check_answer(
         &mut self,
         ledger: &mut Ledger,
         consensus: &Consensus,
         reference: &Reference,
-        request: &pb::ClientRequest,
-        floor: Index,
-        reply: &pb::ClientReply,
-    ) {
-        self.answered_with(
-            ledger,
-            consensus,
-            reference,
-            request,
-            floor,
-            (reply, compat::reason_in_text(reply)),
-        );
-    }
-
-    /// Like [`answered`](Self::answered), with the reason that came with the answer.
-    pub(crate) fn answered_with(
-        &mut self,
-        ledger: &mut Ledger,
-        consensus: &Consensus,
-        reference: &Reference,
-        request: &pb::ClientRequest,
+        request: RequestView<'_>,
         floor: Index,
         (reply, reason): (&pb::ClientReply, pb::RefusalReason),
     ) {
         let index = Index(reply.index);
         if index == Index(0) {
             let code = refusal(reply).map(pb::Refusal::code);
-            let kept = request_id(request).is_some_and(|id| id.session != 0);
+            let kept = request.id().is_some_and(|id| id.session != 0);
             // A refusal that is not in the log may not be final, so it must have a code that tells the client so.
             let passes = matches!(
                 code,
@@ -270,24 +270,24 @@ impl Answers {
                     pb::RefusalCode::Unavailable | pb::RefusalCode::Exhausted | pb::RefusalCode::Invalid
                 )
             );
-            ledger.hold(Rule::AnswerCommitted, !kept || passes, || {
-                format!("{} is refused for ever as of no entry: {code:?}", brief(request))
+            ledger.check(Invariant::AnswerCommitted, !kept || passes, || {
+                format!("{} is refused for ever as of no entry: {code:?}", request.brief())
             });
             return reference.alarms.refused_unlogged(ledger, request, floor, reason);
         }
-        let told = || format!("{} is answered as of {index}", brief(request));
-        ledger.hold(Rule::AnswerCommitted, index <= consensus.frontier(), || {
+        let told = || format!("{} is answered as of {index}", request.brief());
+        ledger.check(Invariant::AnswerCommitted, index <= consensus.frontier(), || {
             format!("{}; committed is {}", told(), consensus.frontier())
         });
         // A denial need not be an entry of the log.
-        let id = if is_denial(reply) { None } else { request_id(request) };
-        if !is_stale_read(request) {
+        let id = if is_denial(reply) { None } else { request.id() };
+        if !is_stale_read(request.v1) {
             let holds = in_real_time(index, floor, id.is_some(), consensus.inherited());
-            ledger.hold(Rule::RealTime, holds, || {
+            ledger.check(Invariant::RealTime, holds, || {
                 format!("{}; when it was asked, {floor} had been answered", told())
             });
             self.floor = self.floor.max(index);
-            if !may_follower_answer(request) {
+            if !may_follower_answer(request.v1) {
                 self.leaders_floor = self.leaders_floor.max(index);
             }
         }
@@ -297,12 +297,12 @@ impl Answers {
                 refusal(reply).is_some_and(|refusal| refusal.code() == pb::RefusalCode::SessionExpired);
             let holds = expired
                 || effect.is_some_and(|effect| effect.reply.body == reply.body && effect.index == index);
-            ledger.hold(Rule::AnswerCommitted, holds, || {
+            ledger.check(Invariant::AnswerCommitted, holds, || {
                 format!("{}: {:?}; the log says {effect:?}", told(), reply.body)
             });
         }
         if !is_denial(reply) {
-            self.value(ledger, reference, request, reply);
+            self.value(ledger, reference, request.v1, reply);
         }
     }
 
@@ -320,7 +320,7 @@ impl Answers {
             // Only a state knows its own records, so this is checked only if the reference is at the same index.
             if reference.index() == index {
                 let known = reference.state.query(request);
-                ledger.hold(Rule::AnswerValue, known == *reply, || {
+                ledger.check(Invariant::AnswerValue, known == *reply, || {
                     format!("{}; the log says {known:?}", told())
                 });
             }
@@ -338,7 +338,7 @@ impl Answers {
             (Some(Ask::Get(ask)), Some(Body::Get(got))) => {
                 let known = reference.item_at(&ask.key, index);
                 let current = reference.index() != index || got.revision == reference.revision();
-                ledger.hold(Rule::AnswerValue, got.item == known && current, || {
+                ledger.check(Invariant::AnswerValue, got.item == known && current, || {
                     format!("{}; the log says {known:?}, at revision {}", told(), reference.revision())
                 });
             }
@@ -357,7 +357,7 @@ impl Answers {
                 let all: Vec<_> = reference.keys.keys().filter(behind).filter_map(at).collect();
                 let whole = all.len();
                 let (known, more) = pages::page(all, ask.limit);
-                ledger.hold(Rule::AnswerValue, *said == known && list.more == more, || {
+                ledger.check(Invariant::AnswerValue, *said == known && list.more == more, || {
                     format!("{}; the log says {known:?} of {whole} keys", told())
                 });
             }
@@ -366,7 +366,9 @@ impl Answers {
                 if refusal.code() == pb::RefusalCode::NotFound =>
             {
                 let known = reference.jobs.job_at(&ask.id, index);
-                ledger.hold(Rule::JobKept, known.is_none(), || format!("{}; the log says {known:?}", told()));
+                ledger.check(Invariant::JobKept, known.is_none(), || {
+                    format!("{}; the log says {known:?}", told())
+                });
             }
             (Some(Ask::ListJobs(ask)), Some(Body::ListJobs(list))) => {
                 for status in &list.jobs {
@@ -381,11 +383,13 @@ impl Answers {
                 let there = |id: &&str| reference.jobs.job_at(id, index).is_some();
                 let known: BTreeSet<&str> =
                     reference.jobs.history.keys().map(String::as_str).filter(there).collect();
-                ledger.hold(Rule::JobKept, said == known, || format!("{}; the log says {known:?}", told()));
+                ledger.check(Invariant::JobKept, said == known, || {
+                    format!("{}; the log says {known:?}", told())
+                });
             }
             (Some(Ask::ListSegments(_)), Some(Body::ListSegments(_))) if reference.index() == index => {
                 let known = reference.state.query(request);
-                ledger.hold(Rule::AnswerValue, known == *reply, || {
+                ledger.check(Invariant::AnswerValue, known == *reply, || {
                     format!("{}; the log says {known:?}", told())
                 });
             }
@@ -394,13 +398,13 @@ impl Answers {
                 let said: Vec<_> = list.members.iter().map(|it| (it.id, it.part, it.storage)).collect();
                 let members: Vec<_> = known.members.iter().map(|it| (it.id, it.part, it.storage)).collect();
                 let begun = known.index > 0;
-                ledger.hold(Rule::AnswerValue, !begun || said == members, || {
+                ledger.check(Invariant::AnswerValue, !begun || said == members, || {
                     format!("{}; the log says {members:?}", told())
                 });
             }
             (Some(Ask::Heartbeat(ask)), Some(Body::Heartbeat(beat))) => {
                 let known = reference.jobs.executor_at(ExecutorId(ask.executor), Index(beat.index));
-                ledger.hold(Rule::ExecutorFresh, known, || {
+                ledger.check(Invariant::ExecutorFresh, known, || {
                     format!(
                         "a heartbeat of executor {} is acknowledged as of {}, where it is not",
                         ask.executor, beat.index
@@ -410,8 +414,8 @@ impl Answers {
                     Fleet::told(ledger, &reference.state, ExecutorId(ask.executor), beat);
                 }
                 let brought = beat.desired.iter().filter(|it| it.specification.is_some()).count();
-                ledger.hold(
-                    Rule::SetBounded,
+                ledger.check(
+                    Invariant::SetBounded,
                     brought <= limits::piece(limits::HEARTBEAT_SPECIFICATIONS),
                     || format!("executor {} is brought {brought} specifications at once", ask.executor),
                 );
@@ -424,7 +428,7 @@ impl Answers {
     fn job(&self, ledger: &mut Ledger, reference: &Reference, status: &pb::JobStatus, index: Index) {
         let Some(job) = &status.job else { return };
         let known = reference.jobs.job_at(&job.id, index);
-        ledger.hold(Rule::AnswerValue, known == Some(job.state()), || {
+        ledger.check(Invariant::AnswerValue, known == Some(job.state()), || {
             format!("job {} is said to be {:?} as of {index}; the log says {known:?}", job.id, job.state())
         });
     }

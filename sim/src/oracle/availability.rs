@@ -2,7 +2,7 @@
 //!
 //! The log is asked only whether the masters have heard of a process. One that they stop before that is not held against them.
 
-use super::{AddedRule, Ledger};
+use super::{Invariant, Ledger};
 use crate::{
     common::fixtures::{SITE_BACKOFF_MAX_MS, SITE_SERVICE},
     plan::Site,
@@ -123,7 +123,7 @@ impl Availability {
         let most_ms = self.site.map_or(0, |site| u64::from(site.replace_after_ms)) + REPLACED_WITHIN_MS;
         for (attempt, since_ms) in &self.unheard {
             let waited_ms = state.time().0.saturating_sub(*since_ms);
-            ledger.hold_added(AddedRule::RunsOn, waited_ms <= most_ms, || {
+            ledger.check(Invariant::RunsOn, waited_ms <= most_ms, || {
                 format!("{attempt} is cut off since {waited_ms} ms, and is not given up")
             });
         }
@@ -134,7 +134,7 @@ impl Availability {
             if self.stopping.insert(AttemptId { task: key.clone(), epoch: Epoch(task.epoch) })
                 && !is_cut_off(task)
             {
-                ledger.hold_added(AddedRule::StaysUp, self.unheard.is_empty(), || {
+                ledger.check(Invariant::StaysUp, self.unheard.is_empty(), || {
                     format!("a drain stops {key}, while {:?} is cut off", self.unheard)
                 });
             }
@@ -153,7 +153,7 @@ impl Availability {
         let machine = self.healthy.machine(attempt).filter(|_| self.counted.contains(attempt));
         let Some((pb::Container { image, .. }, machine)) = wanted.zip(machine) else { return };
 
-        ledger.hold_added(AddedRule::StaysUp, self.fetched.contains(&(*machine, image.clone())), || {
+        ledger.check(Invariant::StaysUp, self.fetched.contains(&(*machine, image.clone())), || {
             format!("{attempt} is to stop, and machine {machine} does not have {image}")
         });
         self.pinned.entry(image).or_insert((Epoch(state.index().0), None));
@@ -178,7 +178,7 @@ impl Availability {
         // A stand-in that a fault has killed still counts.
         let stand_ins = self.counted.iter().filter(|it| it.task.number >= tasks).count();
         let allowed = if site.starts_first { stand_ins } else { site.parallel.max(1).into() };
-        ledger.hold_added(AddedRule::StaysUp, lacking.len() <= allowed, || {
+        ledger.check(Invariant::StaysUp, lacking.len() <= allowed, || {
             format!(
                 "without {attempt}, the tasks {lacking:?} are down for no fault; {site:?} has {:?}",
                 self.healthy
@@ -195,7 +195,7 @@ impl Availability {
 
         let is_wanted =
             state.task(&attempt.task).is_some_and(|task| task.executor != 0 && task.epoch == attempt.epoch.0);
-        ledger.hold_added(AddedRule::RunsOn, !is_wanted, || {
+        ledger.check(Invariant::RunsOn, !is_wanted, || {
             format!("{attempt} is killed, and nothing has replaced it")
         });
     }
@@ -209,8 +209,8 @@ impl Availability {
         outlived.get_or_insert(lease);
 
         let down = self.failed.get(attempt).map(|at| now.since(lease.max(*at)));
-        ledger.hold_added(
-            AddedRule::RunsOn,
+        ledger.check(
+            Invariant::RunsOn,
             down <= Some(Duration::from_millis(SITE_BACKOFF_MAX_MS + 100)),
             || format!("{attempt} has failed {down:?} ago, and is not started again"),
         );
@@ -237,7 +237,7 @@ impl Availability {
 
             // Clocks drift by a few percent.
             let least = Duration::from_millis(site.replace_after_ms.into()) * 8 / 10;
-            ledger.hold_added(AddedRule::RunsOn, waited >= least, || {
+            ledger.check(Invariant::RunsOn, waited >= least, || {
                 format!("{attempt} starts beside {other}, {waited:?} after its lease")
             });
         }
@@ -245,7 +245,7 @@ impl Availability {
         let (version, starts) = self.spoiled_starts.entry(attempt.task.number).or_default();
         *starts = if is_spoiled && *version == specification.environment { *starts + 1 } else { 0 };
         version.clone_from(&specification.environment);
-        ledger.hold_added(AddedRule::RoomFirst, *starts < SPOILED_STARTS, || {
+        ledger.check(Invariant::RoomFirst, *starts < SPOILED_STARTS, || {
             format!("{attempt} starts again where it always fails")
         });
 
@@ -253,7 +253,7 @@ impl Availability {
         let (tag, digest) = image.split_once('@').unwrap_or((&image, ""));
         if let Some((_, first)) = self.pinned.get_mut(tag).filter(|(since, _)| attempt.epoch > *since) {
             let is_kept = !digest.is_empty() && first.get_or_insert_with(|| digest.to_owned()) == digest;
-            ledger.hold_added(AddedRule::StaysUp, is_kept, || {
+            ledger.check(Invariant::StaysUp, is_kept, || {
                 format!("{attempt} starts {image}, and its version has {first:?}")
             });
         }

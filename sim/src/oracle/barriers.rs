@@ -1,15 +1,14 @@
 //! A model of the two barriers: it follows registrations and ticks in the committed log, and says which ticks each entry must put out.
 
-use super::{Ledger, Rule};
+use super::{Invariant, Ledger};
 use quorate_core::{
-    command::AddedCommand,
     limits::{HEARTBEATS_OF_TICK, TICK_INTERVAL_MS},
     types::{LeaseId, Timestamp},
 };
 use quorate_proto::v1::{
     self as pb, ParticipantRole as Role, RefusalCode, client_reply::Body, client_request::Body as Ask,
 };
-use quorate_proto::v2::added_request::Body as Added;
+use quorate_proto::v2::added_request::Body as AskV2;
 use std::collections::{BTreeMap, BTreeSet};
 
 struct Peer {
@@ -90,42 +89,18 @@ impl Barriers {
         self.outputs(None)
     }
 
-    /// The same for a request that is applied for the first time.
-    pub(super) fn asked(
-        &mut self,
-        ledger: &mut Ledger,
-        (ask, added): (&Ask, Option<&AddedCommand>),
-        answer: &Body,
-        now: u64,
-    ) -> [Vec<u64>; 2] {
-        if let Some(AddedCommand::Catalog { request, .. }) = added
-            && let (Some(Added::ConfigureTicks(ask)), Body::Configure(_)) = (&request.body, answer)
-            && let interval_ms @ 1.. = ask.settings.unwrap_or_default().interval_ms
-        {
-            self.step_ms = Some(interval_ms * HEARTBEATS_OF_TICK);
-        }
-
+    /// The same for a request of `quorate.v1` that is applied for the first time.
+    pub(super) fn asked(&mut self, ledger: &mut Ledger, ask: &Ask, answer: &Body, now: u64) -> [Vec<u64>; 2] {
         let moves = match (ask, answer) {
             (_, Body::Participant(record)) => {
-                let least = match record.role() {
-                    Role::Proxy => self.soft,
-                    Role::Writer => self.hard,
-                    _ => 0,
-                };
-                ledger.hold(Rule::TickTaken, record.tick >= least, || {
-                    format!("{record:?} is admitted behind {least}")
-                });
-                self.peers.insert(
-                    record.id,
-                    Peer { record: record.clone(), sent: BTreeSet::new(), has_joined: added.is_some() },
-                );
+                self.admit(ledger, record, false);
                 true
             }
             (Ask::RemoveParticipant(ask), Body::RemoveParticipant(_)) => {
                 self.peers.entry(ask.id).and_modify(|peer| peer.record.removing = true);
                 ask.stopped && self.remove(ask.id)
             }
-            (Ask::ReportRows(ask), Body::ReportRows(_)) if added.is_none() => {
+            (Ask::ReportRows(ask), Body::ReportRows(_)) => {
                 if let Some(reported) = &mut self.reported {
                     reported.insert((ask.collection, ask.channel));
                 }
@@ -135,6 +110,45 @@ impl Barriers {
             _ => false,
         };
         if moves { self.outputs(Some(now)) } else { Default::default() }
+    }
+
+    /// The same for a request of `quorate.v2`.
+    pub(super) fn asked_in_v2(
+        &mut self,
+        ledger: &mut Ledger,
+        ask: &AskV2,
+        answer: &Body,
+        now: u64,
+    ) -> [Vec<u64>; 2] {
+        match (ask, answer) {
+            (AskV2::ConfigureTicks(ask), Body::Configure(_))
+                if let interval_ms @ 1.. = ask.settings.unwrap_or_default().interval_ms =>
+            {
+                self.step_ms = Some(interval_ms * HEARTBEATS_OF_TICK);
+            }
+            (_, Body::Participant(record)) => {
+                self.admit(ledger, record, true);
+                return self.outputs(Some(now));
+            }
+            (AskV2::ParticipantHeartbeat(beat), _) => {
+                let tick = pb::TickRequest { participant: beat.participant, tick: beat.tick };
+                return self.asked(ledger, &tick.into(), answer, now);
+            }
+            _ => {}
+        }
+        Default::default()
+    }
+
+    fn admit(&mut self, ledger: &mut Ledger, record: &pb::Participant, has_joined: bool) {
+        let least = match record.role() {
+            Role::Proxy => self.soft,
+            Role::Writer => self.hard,
+            _ => 0,
+        };
+        ledger.check(Invariant::TickTaken, record.tick >= least, || {
+            format!("{record:?} is admitted behind {least}")
+        });
+        self.peers.insert(record.id, Peer { record: record.clone(), sent: BTreeSet::new(), has_joined });
     }
 
     fn tick(&mut self, ledger: &mut Ledger, ask: &pb::TickRequest, answer: &Body, now: u64) -> bool {
@@ -152,7 +166,7 @@ impl Barriers {
             }
         };
         let code = if let Body::Refusal(refusal) = answer { Some(refusal.code()) } else { None };
-        ledger.hold(Rule::TickTaken, code == right, || {
+        ledger.check(Invariant::TickTaken, code == right, || {
             format!("{ask:?} is answered {answer:?}, not {right:?}")
         });
         right.is_none()

@@ -2,21 +2,21 @@
 //! is read from a record.
 
 use super::{
-    AddedRule, Ledger, Rule,
+    Invariant, Ledger,
     pages::records,
-    reading::{job_ended, refusal},
+    reading::{RequestView, job_ended, refusal},
 };
 use crate::{common::wire::Answer, metrics::situation::Situation};
 use pb::{JobState, client_reply::Body, client_request::Body as Ask};
 use quorate_core::{
-    command::{AddedCommand, Command},
+    command::LogCommand,
     level::V2_LEVEL,
-    state::{Applied, RecordKey, State},
+    state::{ApplyOutcome, RecordId, State},
     types::{Index, JobId},
 };
 use quorate_proto::{
     v1 as pb,
-    v2::{self, JobDefinition, added_request::Body as Added},
+    v2::{self, JobDefinition, added_request::Body as AskV2},
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -101,31 +101,35 @@ impl Definitions {
         }
     }
 
-    /// Checks an entry that is no repetition. With an added command, the released one is its outline.
+    /// Checks an entry that is no repetition.
     pub(super) fn applied(
         &mut self,
         ledger: &mut Ledger,
         state: &State,
-        (command, added): (&Command, Option<&AddedCommand>),
-        applied: &Applied,
+        command: &LogCommand,
+        applied: &ApplyOutcome,
     ) {
         match command {
-            Command::Jobs { request } if let Some(Ask::ApplyJob(apply)) = &request.body => {
-                if added.is_some() && state.write_level() < V2_LEVEL {
+            LogCommand::Jobs { request } if let Some(Ask::ApplyJob(apply)) = &request.body => {
+                self.check_nothing_dropped(ledger, state.index(), apply, &applied.reply);
+                self.apply(ledger, state.index(), (apply, None), &applied.reply);
+            }
+            LogCommand::ApplyJob { request, tail } => {
+                if state.write_level() < V2_LEVEL {
                     ledger.reach(Situation::DefinedDuringDowngrade);
                 }
-                self.apply(ledger, state.index(), (apply, added), &applied.reply);
+                self.apply(ledger, state.index(), (request, tail.as_deref()), &applied.reply);
             }
-            Command::Jobs { request } if let Some(Ask::ControlJob(control)) = &request.body => {
+            LogCommand::Jobs { request } if let Some(Ask::ControlJob(control)) = &request.body => {
                 check_rollback(ledger, control, &applied.reply);
             }
-            Command::SetLevel { .. } if state.feature_level() < V2_LEVEL => self.level_left(ledger, state),
+            LogCommand::SetLevel { .. } if state.feature_level() < V2_LEVEL => self.level_left(ledger, state),
             _ => {}
         }
 
         let touched = applied.touched.iter().filter_map(|key| match key {
-            RecordKey::Job(id) => Some(id),
-            RecordKey::Task(key) => Some(&key.job),
+            RecordId::Job(id) => Some(id),
+            RecordId::Task(key) => Some(&key.job),
             _ => None,
         });
         for id in BTreeSet::from_iter(touched) {
@@ -133,11 +137,28 @@ impl Definitions {
         }
     }
 
+    /// Checks that an apply of `quorate.v1` is refused if it cannot express all that the job has.
+    fn check_nothing_dropped(
+        &mut self,
+        ledger: &mut Ledger,
+        index: Index,
+        request: &pb::ApplyJobRequest,
+        reply: &pb::ClientReply,
+    ) {
+        let Some(current) = self.at(&request.id, index) else { return };
+
+        let drops = would_drop(&current.definition, request.specification.as_ref().map_or(0, |it| it.tasks));
+        ledger.check(Invariant::NothingDropped, !drops || refusal(reply).is_some(), || {
+            format!("entry {index} applies {request:?} to the job {current:?}")
+        });
+        self.would_have_dropped.extend(drops.then_some(index));
+    }
+
     fn apply(
         &mut self,
         ledger: &mut Ledger,
         index: Index,
-        (request, added): (&pb::ApplyJobRequest, Option<&AddedCommand>),
+        (request, tail): (&pb::ApplyJobRequest, Option<&JobDefinition>),
         reply: &pb::ClientReply,
     ) {
         let id = &request.id;
@@ -145,27 +166,17 @@ impl Definitions {
         let current = self.at(id, index).cloned();
 
         if request.only_new {
-            ledger.hold(Rule::OneCreate, current.is_none() || refusal(reply).is_some(), || {
+            ledger.check(Invariant::OneCreate, current.is_none() || refusal(reply).is_some(), || {
                 format!("entry {index} is to create job {id} only if it is new, and changes {current:?}")
-            });
-        }
-        if let Some(current) = &current
-            && added.is_none()
-        {
-            let drops = would_drop(&current.definition, specification.tasks);
-            self.would_have_dropped.extend(drops.then_some(index));
-            ledger.hold_added(AddedRule::NothingDropped, !drops || refusal(reply).is_some(), || {
-                format!("entry {index} makes {specification:?} of job {id}, which is {current:?}")
             });
         }
 
         let Some(Body::JobChange(change)) = &reply.body else { return };
-        let tail = if let Some(AddedCommand::ApplyJob { tail, .. }) = added { tail.as_ref() } else { None };
         let definition = Arc::new(JobDefinition::joined(specification, tail));
 
         let is_same = current.is_some_and(|current| current.definition == definition);
-        ledger.hold_added(
-            AddedRule::ReadsBack,
+        ledger.check(
+            Invariant::ReadsBack,
             is_same == (change.effect() == pb::JobEffect::Unspecified),
             || format!("entry {index} is answered {change:?}; the job was just so before: {is_same}"),
         );
@@ -189,7 +200,7 @@ impl Definitions {
 
         let earlier = self.life_of(id.as_str()).find(|it| it.number == number);
         let Some(mut definition) = earlier.map(|it| JobDefinition::clone(&it.definition)) else {
-            ledger.hold_added(AddedRule::ReadsBack, false, || {
+            ledger.check(Invariant::ReadsBack, false, || {
                 format!("entry {index} gives job {id} version {number}, which nobody has applied")
             });
             return;
@@ -227,7 +238,7 @@ impl Definitions {
             && tails.is_empty()
             && orders.is_empty()
             && levels.is_empty();
-        ledger.hold_added(AddedRule::LevelLeft, is_clean, || {
+        ledger.check(Invariant::LevelLeft, is_clean, || {
             let level = state.feature_level();
             format!(
                 "entry {} sets level {level}, and leaves {job:?}, {tails:?}, {orders:?}, {levels:?}, {of_catalog:?}",
@@ -236,42 +247,35 @@ impl Definitions {
         });
     }
 
-    /// Checks an answer about jobs. With an added request, the released one is its outline.
-    pub(crate) fn answered(
-        &self,
-        ledger: &mut Ledger,
-        (request, added): (&pb::ClientRequest, Option<&v2::AddedRequest>),
-        answer: &Answer,
-    ) {
+    /// Checks an answer about jobs.
+    pub(crate) fn answered(&self, ledger: &mut Ledger, request: RequestView<'_>, answer: &Answer) {
         let index = Index(answer.reply.index);
 
-        match (&request.body, added.and_then(|it| it.body.as_ref()), &answer.reply.body) {
+        match (request.body(), request.v2_body(), &answer.reply.body) {
             (Some(Ask::GetJob(_)), _, Some(Body::Job(status))) => self.read(ledger, status, answer),
             (Some(Ask::ListJobs(_)), _, Some(Body::ListJobs(list))) => {
                 for status in &list.jobs {
                     self.read(ledger, status, answer);
                 }
             }
-            (_, Some(Added::ApplyJob(sent)), Some(Body::JobChange(change))) => {
+            (_, Some(AskV2::ApplyJob(sent)), Some(Body::JobChange(change))) => {
                 self.acknowledged(ledger, index, sent, change);
             }
             // A master that knows no tails can only ask its leader in `quorate.v1`.
-            (_, Some(Added::ApplyJob(sent)), Some(Body::Refusal(refusal))) if answer.tail.is_some() => {
-                ledger.hold_added(
-                    AddedRule::NothingDropped,
-                    !self.would_have_dropped.contains(&index),
-                    || format!("{sent:?} is carried out in quorate.v1, and refused: {refusal:?}"),
-                );
+            (_, Some(AskV2::ApplyJob(sent)), Some(Body::Refusal(refusal))) if answer.tail.is_some() => {
+                ledger.check(Invariant::NothingDropped, !self.would_have_dropped.contains(&index), || {
+                    format!("{sent:?} is carried out in quorate.v1, and refused: {refusal:?}")
+                });
             }
-            (_, Some(Added::GetVersion(asked)), None) => self.version_read(ledger, asked, answer),
-            (_, Some(Added::PlanJob(sent)), Some(Body::PlanJob(plan))) => {
+            (_, Some(AskV2::GetVersion(asked)), None) => self.version_read(ledger, asked, answer),
+            (_, Some(AskV2::PlanJob(sent)), Some(Body::PlanJob(plan))) => {
                 self.planned(ledger, sent, plan, answer);
             }
             (Some(Ask::PlanJob(sent)), None, Some(Body::PlanJob(_))) => {
                 let tasks = sent.specification.as_ref().map_or(0, |it| it.tasks);
                 let current = self.at(&sent.id, index);
                 let drops = current.is_some_and(|it| would_drop(&it.definition, tasks));
-                ledger.hold_added(AddedRule::NothingDropped, !drops, || {
+                ledger.check(Invariant::NothingDropped, !drops, || {
                     format!("{sent:?} is planned as of {index}; the job is {current:?}")
                 });
             }
@@ -289,9 +293,8 @@ impl Definitions {
             .version
             .as_ref()
             .is_some_and(|read| applied.any(|it| it.argv == read.argv && it.environment == read.environment));
-        ledger.hold_added(AddedRule::ReadsBack, holds, || {
-            format!("{asked:?} is answered with {:?}", tail.version)
-        });
+        ledger
+            .check(Invariant::ReadsBack, holds, || format!("{asked:?} is answered with {:?}", tail.version));
     }
 
     fn read(&self, ledger: &mut Ledger, status: &pb::JobStatus, answer: &Answer) {
@@ -300,16 +303,9 @@ impl Definitions {
         let Some(tail) = &answer.tail else { return };
 
         let read = v2::Job::new(status.clone(), tail);
-        ledger.hold_added(
-            AddedRule::ReadsBack,
-            read.definition.as_ref() == Some(&applied.definition),
-            || {
-                format!(
-                    "as of {index}, job {} is read as {:?}; applied is {applied:?}",
-                    read.id, read.definition
-                )
-            },
-        );
+        ledger.check(Invariant::ReadsBack, read.definition.as_ref() == Some(&applied.definition), || {
+            format!("as of {index}, job {} is read as {:?}; applied is {applied:?}", read.id, read.definition)
+        });
     }
 
     /// Checks that the log has what a user has sent: no conversion on the way there may change it.
@@ -330,7 +326,7 @@ impl Definitions {
             let was_read = history.iter().flat_map(|(_, it)| it).any(|it| *it.definition == *sent);
             written(&logged.definition) == written(sent) && (!was_read || *logged.definition == *sent)
         });
-        ledger.hold_added(AddedRule::ReadsBack, is_as_sent, || {
+        ledger.check(Invariant::ReadsBack, is_as_sent, || {
             format!("{sent:?} is answered {change:?} as of {index}; the log has {logged:?}")
         });
     }
@@ -349,7 +345,7 @@ impl Definitions {
 
         let has_current = plan.current.as_ref() == applied.map(|it| &*it.definition);
         let has_wanted = plan.wanted.as_ref().map(written) == sent.definition.as_ref().map(written);
-        ledger.hold_added(AddedRule::ReadsBack, has_current && has_wanted, || {
+        ledger.check(Invariant::ReadsBack, has_current && has_wanted, || {
             format!("{sent:?} is answered {plan:?} as of {index}; applied is {applied:?}")
         });
     }
@@ -359,7 +355,7 @@ impl Definitions {
 fn check_rollback(ledger: &mut Ledger, control: &pb::ControlJobRequest, reply: &pb::ClientReply) {
     let Some(Body::JobChange(change)) = &reply.body else { return };
     if control.action() == pb::JobAction::RollBack && control.version != 0 {
-        ledger.hold(Rule::GoesBack, change.version == control.version, || {
+        ledger.check(Invariant::GoesBack, change.version == control.version, || {
             format!("{control:?} is answered {change:?}")
         });
     }
@@ -373,7 +369,7 @@ fn check_rest(ledger: &mut Ledger, state: &State, id: &JobId, job: &pb::Job) {
 
     let running = state.tasks(id).find(|(_, task)| task.executor != 0 && task.stopping.is_empty());
     let rests = job.specification().tasks == 0 && running.is_none() && !job_ended(job.state());
-    ledger.hold_added(AddedRule::ZeroRests, rests || is_given_up, || {
+    ledger.check(Invariant::ZeroRests, rests || is_given_up, || {
         format!(
             "after entry {index}, job {id} was last applied with no tasks, and is {job:?} with {running:?}"
         )

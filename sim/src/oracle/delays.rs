@@ -1,6 +1,6 @@
 //! Bounds on delays: of a task that is to run again, and of a cancel.
 
-use super::{Ledger, Rule};
+use super::{Invariant, Ledger};
 use quorate_core::{
     limits::REFUSED_WAIT_MS,
     state::State,
@@ -25,7 +25,7 @@ pub(super) fn waits(
     }
     let wait = backoff_ms.map_or(REFUSED_WAIT_MS, |wait| wait + wait * ROUNDED_PERCENT / 100 + ROUNDED_MS);
     let most = state.time().0.saturating_add(wait);
-    ledger.hold(Rule::WaitsNoLonger, task.not_before_ms <= most, || {
+    ledger.check(Invariant::WaitsNoLonger, task.not_before_ms <= most, || {
         format!(
             "entry {index}: task {key} is to wait until {}; it is {}, and {most} is the latest",
             task.not_before_ms,
@@ -52,6 +52,6 @@ pub(super) fn canceled(
             state.index()
         )
     };
-    ledger.hold(Rule::CancelForced, deadline <= due, says);
-    ledger.hold(Rule::CancelWaits, deadline >= due, says);
+    ledger.check(Invariant::CancelForced, deadline <= due, says);
+    ledger.check(Invariant::CancelWaits, deadline >= due, says);
 }

@@ -1,6 +1,6 @@
 //! Checks that a data directory that was replaced never counts for a member again.
 
-use super::{Ledger, Rule};
+use super::{Invariant, Ledger};
 use quorate_core::{
     state::Members,
     types::{NodeId, StorageId},
@@ -31,7 +31,7 @@ impl Directories {
             }
         }
         for (&node, &storage) in &now {
-            ledger.hold(Rule::DirectoryGivenUp, !self.before.contains(&(node, storage)), || {
+            ledger.check(Invariant::DirectoryGivenUp, !self.before.contains(&(node, storage)), || {
                 format!("node {node} has directory {storage}, which it had before and has lost")
             });
         }

@@ -2,14 +2,14 @@
 //! requests that need disk space are refused if too few members have some.
 
 use super::{
-    Ledger, Rule, compat,
+    Invariant, Ledger,
     directories::Directories,
     limit_refusals,
-    reading::{brief, refusal},
+    reading::{RequestView, refusal},
 };
-use crate::{common::outline, machines::master::Master};
+use crate::{common::wire, machines::master::Master};
 use quorate_core::{
-    command::{AddedCommand, Command},
+    command::LogCommand,
     level::OPERATED_LEVEL,
     raft::Role,
     state::State,
@@ -54,32 +54,21 @@ impl Alarms {
     }
 
     /// Checks an applied entry that is no repetition. `state`: the one after it.
-    pub fn applied(
+    pub(crate) fn check_entry(
         &mut self,
         ledger: &mut Ledger,
         state: &State,
-        command: &Command,
-        reply: &pb::ClientReply,
-    ) {
-        self.applied_full(ledger, state, (command, None), reply);
-    }
-
-    /// Like [`applied`](Self::applied). With an added command, the released one is its outline.
-    pub(super) fn applied_full(
-        &mut self,
-        ledger: &mut Ledger,
-        state: &State,
-        (command, added): (&Command, Option<&AddedCommand>),
+        command: &LogCommand,
         reply: &pb::ClientReply,
     ) {
         match command {
-            Command::RaiseAlarm { alarm } => self.raised(state, alarm),
+            LogCommand::RaiseAlarm { alarm } => self.raised(state, alarm),
             command if command.changes_membership() => {
                 self.directories.follow(ledger, state.members());
                 self.differing.retain(|node, storage| storage_of(state, *node) == Some(*storage));
             }
-            Command::DisarmAlarm { node } => self.disarmed(ledger, *node, reply),
-            Command::ClearAlarm { node } => _ = self.raised.remove(node),
+            LogCommand::DisarmAlarm { node } => self.disarmed(ledger, *node, reply),
+            LogCommand::ClearAlarm { node } => _ = self.raised.remove(node),
             _ => {}
         }
 
@@ -88,11 +77,11 @@ impl Alarms {
             it.code() == pb::RefusalCode::Exhausted
                 && it.message != quorate_core::key_error::KeyError::NoSpace.text()
         });
-        let lacks_room = self.room(state).is_some() && takes_room(command, added);
+        let lacks_room = self.room(state).is_some() && takes_room(command);
         // Jobs can also be refused because of other limits. Without an alarm, that is the only reason that there can be.
         let has_other_reason = || self.raised.is_empty() || limit_refusals::is_full(state);
-        ledger.hold(
-            Rule::RoomShort,
+        ledger.check(
+            Invariant::RoomShort,
             is_exhausted == lacks_room || (is_exhausted && has_other_reason()),
             || {
                 let asked: String = format!("{command:?}").chars().take(SHOWN).collect();
@@ -111,29 +100,18 @@ impl Alarms {
     }
 
     /// Checks an answer without an entry. `floor`: the highest index of an answer before the request.
-    pub fn answered(
+    pub(crate) fn refused_unlogged(
         &self,
         ledger: &mut Ledger,
-        request: &pb::ClientRequest,
-        floor: Index,
-        reply: &pb::ClientReply,
-    ) {
-        self.refused_unlogged(ledger, request, floor, compat::reason_in_text(reply));
-    }
-
-    /// Like [`answered`](Self::answered), by the reason that came with the answer.
-    pub(super) fn refused_unlogged(
-        &self,
-        ledger: &mut Ledger,
-        request: &pb::ClientRequest,
+        request: RequestView<'_>,
         floor: Index,
         reason: pb::RefusalReason,
     ) {
         if reason == pb::RefusalReason::NoSpace {
-            ledger.hold(Rule::RoomShort, self.short || self.ended > floor, || {
+            ledger.check(Invariant::RoomShort, self.short || self.ended > floor, || {
                 format!(
                     "{} is refused; there is room since {}, and {floor} was answered",
-                    brief(request),
+                    request.brief(),
                     self.ended
                 )
             });
@@ -166,7 +144,7 @@ impl Alarms {
         self.differing.retain(|raised, _| !wanted(raised));
         let Some(Body::DisarmAlarm(told)) = &reply.body else { return };
         let told: Vec<u64> = told.alarms.iter().map(|alarm| alarm.node).collect();
-        ledger.hold(Rule::RoomShort, told == taken, || {
+        ledger.check(Invariant::RoomShort, told == taken, || {
             format!("alarms of {told:?} are disarmed; raised were, of those that are meant, {taken:?}")
         });
     }
@@ -214,9 +192,9 @@ pub fn stepped(ledger: &mut Ledger, master: &Master) {
         return;
     }
     for index in master.ended_at.0 + 1..=raft.last_index().0 {
-        let entry = raft.entry(Index(index)).and_then(|entry| outline::of_entry(&entry.data));
-        let Some((proposal, added)) = entry else { continue };
-        ledger.hold(Rule::RoomKept, !takes_room(proposal.command.bare(), added.as_deref()), || {
+        let entry = raft.entry(Index(index)).and_then(|entry| wire::proposal(&entry.data));
+        let Some(proposal) = entry else { continue };
+        ledger.check(Invariant::RoomKept, !takes_room(&proposal.command), || {
             let taken: String = format!("{:?}", proposal.command).chars().take(SHOWN).collect();
             format!("leader {} takes entry {index}, {taken}, while node {short} has no more room", master.id)
         });
@@ -228,14 +206,18 @@ fn is_member(state: &State, node: NodeId) -> bool {
 }
 
 /// Listed here independently of the code that is tested.
-fn takes_room(command: &Command, added: Option<&AddedCommand>) -> bool {
+fn takes_room(command: &LogCommand) -> bool {
     match command {
-        _ if matches!(added, Some(AddedCommand::Skip { .. })) => true,
-        _ if let Some(AddedCommand::Catalog { request, .. }) = added => {
+        LogCommand::Put { .. }
+        | LogCommand::PutBatch { .. }
+        | LogCommand::CompareAndSet { .. }
+        | LogCommand::SubmitJob { .. }
+        | LogCommand::ApplyJob { .. }
+        | LogCommand::Skip { .. } => true,
+        LogCommand::CatalogV2 { request, .. } => {
             matches!(request.body, Some(quorate_proto::v2::added_request::Body::Load(_)))
         }
-        Command::Put { .. } | Command::CompareAndSet { .. } | Command::SubmitJob { .. } => true,
-        Command::Jobs { request } => match &request.body {
+        LogCommand::Jobs { request } => match &request.body {
             Some(Ask::ControlJob(it)) => it.action() == pb::JobAction::Run,
             Some(Ask::Engine(it)) => {
                 use pb::engine_change::Change::{Put, StartWorker};
@@ -243,15 +225,15 @@ fn takes_room(command: &Command, added: Option<&AddedCommand>) -> bool {
             }
             other => matches!(other, Some(Ask::ApplyJob(_) | Ask::RunJob(_))),
         },
-        Command::Sources { request } => {
+        LogCommand::Sources { request } => {
             use pb::change_sources_request::Change::{Create, StartTask, UpdateTask};
             matches!(&request.body, Some(Ask::ChangeSources(it)) if matches!(it.change, Some(Create(_) | StartTask(_) | UpdateTask(_))))
         }
-        Command::Keys { request, .. } => match &request.call {
+        LogCommand::Keys { request, .. } => match &request.call {
             Some(Call::Txn(txn)) => txn.has(&|operation| matches!(operation, Request::RequestPut(_))),
             call => matches!(call, Some(Call::Grant(_))),
         },
-        Command::Catalog { request, .. } => match &request.body {
+        LogCommand::Catalog { request, .. } => match &request.body {
             Some(Ask::Define(ask)) => {
                 !matches!(ask.definition, Some(Definition::DropCollection(_) | Definition::DropPartition(_)))
             }

@@ -1,14 +1,14 @@
 //! Upper bounds on what a leader does by itself: it expires leases, places tasks, forces cancels and forgets jobs soon after their
 //! time, unless something hinders it. What is due is computed from the records of its state, independently of the core's indexes.
 
-use super::{Ledger, Rule, contact::LATE_HEARTBEATS, pages, reading::job_ended};
-use crate::{common::outline, machines::master::Master};
+use super::{Invariant, Ledger, contact::LATE_HEARTBEATS, pages, reading::job_ended};
+use crate::{common::wire, machines::master::Master};
 use quorate_core::{
     Input, Node,
-    command::Command,
+    command::LogCommand,
     contract::{Flow, Timing},
     level::OPERATED_LEVEL,
-    point::Failpoint,
+    point::FaultPoint,
     raft::{Raft, Role},
     state::State,
     types::{ExecutorId, Index, JobId, TaskKey, Term, Time},
@@ -40,14 +40,14 @@ enum Duty {
 
 impl Duty {
     /// Whether this command does it, or does the same for others first.
-    const fn is_done_by(&self, command: &Command) -> bool {
+    const fn is_done_by(&self, command: &LogCommand) -> bool {
         matches!(
             (self, command),
-            (Self::Expire(_), Command::ExpireLeases { .. })
-                | (Self::Place(_), Command::Place)
-                | (Self::Force(_), Command::ForceCancel { .. })
-                | (Self::Forget(_), Command::ForgetJobs { .. })
-                | (Self::Run(_), Command::StartRuns { .. })
+            (Self::Expire(_), LogCommand::ExpireLeases { .. })
+                | (Self::Place(_), LogCommand::Place)
+                | (Self::Force(_), LogCommand::ForceCancel { .. })
+                | (Self::Forget(_), LogCommand::ForgetJobs { .. })
+                | (Self::Run(_), LogCommand::StartRuns { .. })
                 | (Self::LeaveJoint, _)
         )
     }
@@ -134,7 +134,7 @@ impl Duties {
                 continue;
             }
             let waits = is_on_its_way(raft, index, &duty);
-            ledger.hold(Rule::DoneInTime, waits, || {
+            ledger.check(Invariant::DoneInTime, waits, || {
                 format!("leader {} has done nothing for {:?} about {duty:?}", master.id, now.since(since))
             });
             leadership.due.insert(duty, now);
@@ -146,16 +146,15 @@ impl Duties {
 fn is_hindered(master: &Master, raft: &Raft, flow: &Flow) -> bool {
     raft.transferring().is_some()
         || flow.uncommitted_bytes < CROWDED_BYTES
-        || master.fires(Failpoint::ProposalRefused) > 0
-        || master.fires(Failpoint::ApplyOne) > 0
+        || master.point_rate(FaultPoint::ProposalRefused) > 0
+        || master.point_rate(FaultPoint::ApplyOne) > 0
 }
 
 /// Whether an entry that does it waits for its commit.
 fn is_on_its_way(raft: &Raft, applied: Index, duty: &Duty) -> bool {
     let mut waiting = (applied.0 + 1..=raft.last_index().0).filter_map(|index| raft.entry(Index(index)));
-    waiting.any(|entry| {
-        outline::proposal_in(&entry.data).is_some_and(|proposal| duty.is_done_by(&proposal.command))
-    })
+    waiting
+        .any(|entry| wire::proposal(&entry.data).is_some_and(|proposal| duty.is_done_by(&proposal.command)))
 }
 
 /// What is due by now.

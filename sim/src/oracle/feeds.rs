@@ -1,10 +1,10 @@
 //! Checks the messages that each committed entry puts into the feeds, and what readers get of them.
 
-use super::{Ledger, Rule, barriers::Barriers, reading::record, segments::Segments};
+use super::{Invariant, Ledger, barriers::Barriers, reading::record, segments::Segments};
 use quorate_core::{
-    command::{AddedCommand, Command},
+    command::LogCommand,
     level::{TICKS_LEVEL, V2_LEVEL},
-    state::{Applied, RecordKey, State},
+    state::{ApplyOutcome, RecordId, State},
 };
 use quorate_proto::v1::{
     self as pb, Feed, SettingSource, client_reply::Body, client_request::Body as Ask,
@@ -36,14 +36,14 @@ impl Feeds {
         &mut self,
         ledger: &mut Ledger,
         (state, segments): (&State, &Segments),
-        (command, added): (&Command, Option<&AddedCommand>),
-        applied: &Applied,
+        command: &LogCommand,
+        applied: &ApplyOutcome,
     ) {
-        let keys = applied.touched.iter().filter(|key| matches!(key, RecordKey::Message(_)));
+        let keys = applied.touched.iter().filter(|key| matches!(key, RecordId::Message(_)));
         let new: Vec<pb::FeedMessage> = keys.filter_map(|key| record(state, key)).collect();
         if state.feature_level() < TICKS_LEVEL {
             (self.barriers, self.defined) = (Barriers::default(), 0);
-            if !new.is_empty() || matches!(command, Command::SetLevel { .. }) {
+            if !new.is_empty() || matches!(command, LogCommand::SetLevel { .. }) {
                 none_is_left(ledger, state);
             }
             return;
@@ -53,27 +53,33 @@ impl Feeds {
             .map(|feed| of(feed).map(|it| it.timestamp).collect::<Vec<_>>());
         self.barriers.follow(state.feature_level() >= V2_LEVEL, segments.channels_with_room().collect());
 
+        let definitions = Vec::from_iter(of(Feed::Definitions));
         let mut ticks: [Vec<u64>; 2] = Default::default();
-        if let Command::ExpireLeases { leases } = command {
-            ticks = self.barriers.expired(leases);
-        } else if let Some(&AddedCommand::PublishTicks { proxies, writers, .. }) = added {
-            if state.write_level() >= V2_LEVEL {
+        match (command, &applied.reply.body) {
+            (LogCommand::ExpireLeases { leases }, _) => ticks = self.barriers.expired(leases),
+            (&LogCommand::PublishTicks { proxies, writers }, _) if state.write_level() >= V2_LEVEL => {
                 ticks = self.barriers.published(proxies, writers);
             }
-        } else if let Command::Catalog { request, at } = command
-            && let (Some(ask), Some(answer)) = (&request.body, &applied.reply.body)
-        {
-            self.definition(ledger, state, &applied.touched, &of(Feed::Definitions).collect::<Vec<_>>());
-            if state.write_level() >= TICKS_LEVEL {
-                ticks = self.barriers.asked(ledger, (ask, added), answer, at.0);
+            (LogCommand::Catalog { request, at }, Some(answer)) if let Some(ask) = &request.body => {
+                self.definition(ledger, state, &applied.touched, &definitions);
+                if state.write_level() >= TICKS_LEVEL {
+                    ticks = self.barriers.asked(ledger, ask, answer, at.0);
+                }
+                if let (Ask::Configure(ask), Body::Configure(_)) = (ask, answer) {
+                    self.configured(ledger, state, ask, of(Feed::Configuration).next());
+                }
             }
-            if let (Ask::Configure(ask), Body::Configure(_)) = (ask, answer) {
-                self.configured(ledger, state, ask, of(Feed::Configuration).next());
+            (LogCommand::CatalogV2 { request, at }, Some(answer)) if let Some(ask) = &request.body => {
+                self.definition(ledger, state, &applied.touched, &definitions);
+                if state.write_level() >= TICKS_LEVEL {
+                    ticks = self.barriers.asked_in_v2(ledger, ask, answer, at.0);
+                }
             }
+            _ => {}
         }
 
         let is_any_due = ticks.iter().any(|due| !due.is_empty());
-        ledger.hold_at_stake(Rule::TickDue, is_any_due, told == ticks, || {
+        ledger.check_at_stake(Invariant::TickDue, is_any_due, told == ticks, || {
             format!(
                 "entry {} puts out {told:?} for proxies and writers, and must put out {ticks:?}",
                 state.index()
@@ -87,21 +93,21 @@ impl Feeds {
         &mut self,
         ledger: &mut Ledger,
         state: &State,
-        touched: &[RecordKey],
+        touched: &[RecordId],
         new: &[&pb::FeedMessage],
     ) {
         // A new collection comes before its default partition.
         let written = touched.iter().find_map(|key| match key {
-            RecordKey::Collection(_) => record(state, key).map(Told::Collection),
-            RecordKey::Partition(_) => record(state, key).map(Told::Partition),
+            RecordId::Collection(_) => record(state, key).map(Told::Collection),
+            RecordId::Partition(_) => record(state, key).map(Told::Partition),
             _ => None,
         });
-        ledger.hold(Rule::DefinitionTold, new.iter().flat_map(|it| &it.body).eq(&written), || {
+        ledger.check(Invariant::DefinitionTold, new.iter().flat_map(|it| &it.body).eq(&written), || {
             format!("entry {} writes {written:?}, and tells {new:?}", state.index())
         });
         for message in new {
             let (defined, tick) = (self.defined, self.barriers.soft);
-            ledger.hold(Rule::DefinitionOrder, message.timestamp >= defined.max(tick), || {
+            ledger.check(Invariant::DefinitionOrder, message.timestamp >= defined.max(tick), || {
                 format!("{message:?} comes after a definition at {defined}, and the tick {tick}")
             });
             self.defined = message.timestamp;
@@ -131,7 +137,7 @@ impl Feeds {
         let all = pb::GetConfigurationRequest { keys: Vec::new(), prefixes: vec!["/".into()] };
         let read = state.query(&pb::ClientRequest { body: Some(all.into()) }).body;
         let right = matches!(&read, Some(Body::GetConfiguration(it)) if it.settings.iter().eq(self.settings.values()));
-        ledger.hold(Rule::Configured, right && self.followed == self.settings, || {
+        ledger.check(Invariant::Configured, right && self.followed == self.settings, || {
             format!(
                 "after {ask:?} there must be {:?}; a read has {read:?}, a watch {:?}",
                 self.settings, self.followed
@@ -147,8 +153,8 @@ impl Feeds {
         let later = self.messages.iter().filter(|it| it.feed == ask.feed && it.position > after);
         let (due, left): (Vec<_>, Vec<_>) = later.partition(|it| it.position <= reply.position);
         let whole = due.iter().copied().eq(&reply.messages);
-        ledger.hold(
-            Rule::FeedWhole,
+        ledger.check(
+            Invariant::FeedWhole,
             whole && left.first().is_none_or(|it| it.timestamp >= reply.tick),
             || format!("{ask:?} is answered {reply:?}; the log has {due:?}, and then {:?}", left.first()),
         );
@@ -160,8 +166,8 @@ fn none_is_left(ledger: &mut Ledger, state: &State) {
     for folder in ["configuration", "feeds", "messages", "participants", "statistics", "tenants"] {
         let list = pb::ListRequest { prefix: format!("/_frame/{folder}/").into(), ..Default::default() };
         let found = state.query(&pb::ClientRequest { body: Some(list.into()) }).body;
-        ledger.hold(
-            Rule::LevelWritten,
+        ledger.check(
+            Invariant::LevelWritten,
             matches!(&found, Some(Body::List(it)) if it.items.is_empty()),
             || format!("there are {folder} at feature level {}", state.feature_level()),
         );

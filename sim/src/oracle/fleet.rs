@@ -1,13 +1,13 @@
 //! Tracks drained executors, and executors that cannot start tasks, from the committed log, independently of the state's own tables.
 
-use super::{AddedRule, Ledger, Rule, reading::refusal};
+use super::{Invariant, Ledger, reading::refusal};
 use pb::{AttemptEnd, ExecutorDrain, JobState, TaskState};
 use quorate_core::{
-    command::{Command, Proposal},
+    command::{LogCommand, LogProposal},
     level::{OPERATED_LEVEL, V2_LEVEL},
     limits::{ASIDE_MS, EXECUTOR_UNABLE},
-    state::{Applied, State},
-    trace::TraceEvent,
+    state::{ApplyOutcome, State},
+    trace::ClusterEvent,
     types::{ExecutorId, Index, JobId},
 };
 use quorate_proto::v1::{self as pb, client_reply::Body};
@@ -26,13 +26,13 @@ pub struct Fleet {
 
 impl Fleet {
     /// An entry was applied.
-    pub fn applied(
+    pub(crate) fn check_entry(
         &mut self,
         ledger: &mut Ledger,
         state: &State,
         index: Index,
-        proposal: &Proposal,
-        applied: &Applied,
+        proposal: &LogProposal,
+        applied: &ApplyOutcome,
         took_effect: bool,
     ) {
         if state.feature_level() < OPERATED_LEVEL {
@@ -46,12 +46,12 @@ impl Fleet {
             return;
         }
         match (&proposal.command, &applied.reply.body) {
-            (Command::RegisterExecutor { request, .. }, Some(Body::RegisterExecutor(reply))) => {
+            (LogCommand::RegisterExecutor { request, .. }, Some(Body::RegisterExecutor(reply))) => {
                 let id = ExecutorId(reply.executor);
                 self.names.insert(id, request.name.clone());
                 let stored = state.executor(id).map(|it| (it.slots, &it.labels, &it.address));
-                ledger.hold(
-                    Rule::Fits,
+                ledger.check(
+                    Invariant::Fits,
                     stored == Some((request.slots, &request.labels, &request.address)),
                     || format!("entry {index} stores {request:?} as {stored:?}"),
                 );
@@ -59,26 +59,26 @@ impl Fleet {
                 let wanted = self.wanted.get(&request.name).copied().unwrap_or_default();
                 let found = state.executor(id).map(pb::Executor::drain);
                 let holds = found == Some(wanted) && wanted != ExecutorDrain::Leaving;
-                ledger.hold(Rule::Drained, holds, || {
+                ledger.check(Invariant::Drained, holds, || {
                     format!(
                         "entry {index} registers {} as {found:?}; an operator wants {wanted:?}",
                         request.name
                     )
                 });
             }
-            (Command::DrainExecutor { executor, drain, deadline_ms }, _) => {
+            (LogCommand::DrainExecutor { executor, drain, deadline_ms }, _) => {
                 let due = if *drain == ExecutorDrain::Unspecified {
                     0
                 } else {
                     state.time().plus_ms(*deadline_ms).0
                 };
                 let stored = state.executor(*executor).map_or(due, |it| it.drain_deadline_ms);
-                ledger.hold(Rule::DrainKind, stored == due, || {
+                ledger.check(Invariant::DrainKind, stored == due, || {
                     format!("entry {index} drains executor {executor} until {stored}, in place of {due}")
                 });
                 self.wants(*executor, *drain);
             }
-            (Command::RemoveExecutor { executor }, _) if state.feature_level() >= OPERATED_LEVEL => {
+            (LogCommand::RemoveExecutor { executor }, _) if state.feature_level() >= OPERATED_LEVEL => {
                 self.wants(*executor, ExecutorDrain::Leaving);
             }
             _ => {}
@@ -86,18 +86,18 @@ impl Fleet {
     }
 
     /// Checks that a machine which has lost its lease is registered, drained or listed as lost, and that none is both back and lost.
-    fn losses_listed(&self, ledger: &mut Ledger, state: &State, applied: &Applied) {
-        for event in &applied.trace {
+    fn losses_listed(&self, ledger: &mut Ledger, state: &State, applied: &ApplyOutcome) {
+        for event in &applied.events {
             let name = match event {
-                TraceEvent::ExecutorGone { executor, lost: true } => self.names.get(executor),
-                TraceEvent::ExecutorRegistered { executor } => state.executor(*executor).map(|it| &it.name),
+                ClusterEvent::ExecutorGone { executor, lost: true } => self.names.get(executor),
+                ClusterEvent::ExecutorRegistered { executor } => state.executor(*executor).map(|it| &it.name),
                 _ => None,
             };
             let Some(name) = name else { continue };
 
             let is_missed = !self.wanted.contains_key(name) && state.executors().all(|it| it.name != *name);
             let listed = state.lost_executors().filter(|it| it.name == *name).count();
-            ledger.hold_added(AddedRule::LossListed, listed == usize::from(is_missed), || {
+            ledger.check(Invariant::LossListed, listed == usize::from(is_missed), || {
                 format!(
                     "after entry {}, {name} is listed as lost {listed} times; it is missed: {is_missed}",
                     state.index()
@@ -135,7 +135,7 @@ impl Fleet {
             }
         }
         let many = moving.iter().find(|(_, tasks)| **tasks > 1);
-        ledger.hold(Rule::DrainKind, many.is_none(), || {
+        ledger.check(Invariant::DrainKind, many.is_none(), || {
             format!("executor {} is told to give up several tasks of a job at once: {many:?}", executor.id)
         });
     }
@@ -170,13 +170,13 @@ impl Fleet {
             if times == 0 || self.unable.get(&id).is_none_or(|(_, known)| *known != times) {
                 self.unable.insert(id, (now, times));
             }
-            ledger.hold(Rule::Unable, new.failures_total == old.failures_total, || {
+            ledger.check(Invariant::Unable, new.failures_total == old.failures_total, || {
                 format!("task {}.{} counts a failure: {}", new.job, new.number, new.last_message)
             });
         }
         if new.epoch != old.epoch {
             let aside = self.unable.get(&executor).map_or(0, |(since, _)| since + ASIDE_MS.0);
-            ledger.hold(Rule::Unable, aside <= now, || {
+            ledger.check(Invariant::Unable, aside <= now, || {
                 format!(
                     "task {}.{} goes to executor {executor} at {now}, set aside until {aside}",
                     new.job, new.number
@@ -202,7 +202,7 @@ fn stops_have_reasons(ledger: &mut Ledger, state: &State, id: ExecutorId, beat: 
             || executor.drain_deadline_ms <= state.time().0;
         let may_stop =
             job.state() == JobState::Canceling || !task.stopping.is_empty() || (is_emptied && may_move);
-        ledger.hold(Rule::DrainKind, desired.is_some_and(|it| may_stop || !it.stop), || {
+        ledger.check(Invariant::DrainKind, desired.is_some_and(|it| may_stop || !it.stop), || {
             format!("{executor:?} is told {desired:?} about task {key}")
         });
     }

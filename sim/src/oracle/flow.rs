@@ -1,6 +1,6 @@
 //! Checks the appends of a leader: entries in flight are not sent again too early, and stay within the send window.
 
-use super::{Ledger, Rule};
+use super::{Invariant, Ledger};
 use quorate_core::{
     contract::{Flow as Limits, Timing},
     types::{Index, NodeId, Term, Time},
@@ -161,12 +161,16 @@ impl Flow {
     ) {
         self.anew.remove(&to);
         let wanted = self.wanted.get(&to).filter(|(of, at, _)| (*of, at.0) == (term, chunk.index));
-        ledger.hold(Rule::ChunkWanted, wanted.is_none_or(|(.., number)| *number == chunk.number), || {
-            format!(
-                "leader {from} of term {term} sends {to} chunk {} of snapshot {}; {to} wants {wanted:?}",
-                chunk.number, chunk.index
-            )
-        });
+        ledger.check(
+            Invariant::ChunkWanted,
+            wanted.is_none_or(|(.., number)| *number == chunk.number),
+            || {
+                format!(
+                    "leader {from} of term {term} sends {to} chunk {} of snapshot {}; {to} wants {wanted:?}",
+                    chunk.number, chunk.index
+                )
+            },
+        );
     }
 
     /// Some peers are new or have a new directory, so everything known about them is invalid.
@@ -214,7 +218,7 @@ impl Flow {
         let late = sent.probing || waited > timing.heartbeat * REPEAT_HEARTBEATS;
         let again = first <= sent.high;
         sent.again += u32::from(sent.sure && again && !late);
-        ledger.hold(Rule::SentOnce, sent.again <= FORGIVEN, || {
+        ledger.check(Invariant::SentOnce, sent.again <= FORGIVEN, || {
             format!(
                 "leader {from} of term {term} sends {to} entries {first} to {last}; it sent them up to {} already, and heard \
                  of {} {waited:?} ago",
@@ -228,7 +232,7 @@ impl Flow {
             sent.way.clear();
         }
         let room = sent.on_its_way(append, limits);
-        ledger.hold(Rule::InflightBounded, room.is_ok(), || {
+        ledger.check(Invariant::InflightBounded, room.is_ok(), || {
             let why = room.err().unwrap_or_default();
             format!("leader {from} of term {term} sends {to} entries {first} to {last}; {why}")
         });

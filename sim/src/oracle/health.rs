@@ -1,6 +1,6 @@
 //! Checks that an agent gives up on a process that keeps failing its health checks.
 
-use super::{Ledger, Rule};
+use super::{Invariant, Ledger};
 use crate::machines::process_options::Hosted;
 use quorate_core::types::AttemptId;
 
@@ -14,7 +14,7 @@ pub(crate) fn run_health_check(
     let failure = (!(1..=passes).contains(&hosted.checks)).then(|| "no answer".to_owned());
 
     hosted.checks += 1;
-    ledger.hold(Rule::Healthy, hosted.checks <= most, || {
+    ledger.check(Invariant::Healthy, hosted.checks <= most, || {
         format!("{attempt} is kept, and checked a {}. time", hosted.checks)
     });
     failure

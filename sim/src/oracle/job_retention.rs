@@ -1,9 +1,9 @@
 //! Tracks how long each ended job is kept, from the committed log, independently of the state's own tables.
 
-use super::{Ledger, reading::job_ended};
+use super::{Ledger, declared::is_job_request, reading::job_ended};
 use crate::metrics::situation::Situation;
 use quorate_core::{
-    command::{Command, Proposal},
+    command::{LogCommand, LogProposal},
     level::{OPERATED_LEVEL, SAFEGUARDS_LEVEL},
     limits::{JOBS_KEPT, several_pieces},
     state::State,
@@ -52,14 +52,14 @@ impl JobRetention {
         &self,
         ledger: &mut Ledger,
         state: &State,
-        proposal: &Proposal,
+        proposal: &LogProposal,
         id: &JobId,
         was: JobState,
         deleted: usize,
     ) -> bool {
         let due = match &proposal.command {
-            Command::DeleteJob { id: asked } => asked == id,
-            Command::ForgetJobs { jobs } => {
+            LogCommand::DeleteJob { id: asked } => asked == id,
+            LogCommand::ForgetJobs { jobs } => {
                 let is_crowded = state.jobs().count() + deleted > several_pieces(JOBS_KEPT);
                 jobs.contains(id)
                     && (is_crowded || self.kept_until.get(id).is_some_and(|until| *until <= state.time().0))
@@ -77,9 +77,9 @@ impl JobRetention {
 
         // A step or a worker stays while its parent needs it, unless a JobMaster forgets it. A schedule's rules check its runs.
         let is_needed = namesake.is_some_and(|it| !job_ended(it.state()) && it.options().schedule.is_none());
-        let is_asked = matches!(&proposal.command, Command::Jobs { .. })
+        let is_asked = is_job_request(&proposal.command)
             || (due
-                && matches!(&proposal.command, Command::DeleteJob { .. })
+                && matches!(&proposal.command, LogCommand::DeleteJob { .. })
                 && state.feature_level() < SAFEGUARDS_LEVEL);
         job_ended(was) && (!is_needed || is_asked)
     }

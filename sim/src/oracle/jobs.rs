@@ -3,7 +3,7 @@
 pub use super::{reading::job_ended, results::Claim};
 
 use super::{
-    Ledger, Rule,
+    Invariant, Ledger,
     declared::keeps_system_tasks,
     delays,
     fleet::Fleet,
@@ -14,11 +14,11 @@ use super::{
 };
 use crate::metrics::situation::Situation;
 use quorate_core::{
-    command::{Command, Proposal},
+    command::{LogCommand, LogProposal},
     contract::LogPosition,
     level::{SAFEGUARDS_LEVEL, V2_LEVEL},
     limits::REFUSED_WAIT_MS,
-    state::{Applied, RecordKey, State},
+    state::{ApplyOutcome, RecordId, State},
     types::{AttemptId, Epoch, ExecutorId, Index, JobId, TaskKey, Term},
 };
 use quorate_proto::v1::{self as pb, AttemptEnd, JobState, TaskState};
@@ -170,22 +170,22 @@ impl Jobs {
     }
 
     /// Checks an applied entry. `took_effect`: it was neither refused nor a repetition.
-    pub fn applied(
+    pub(crate) fn check_entry(
         &mut self,
         ledger: &mut Ledger,
         state: &State,
         at: LogPosition,
-        proposal: &Proposal,
-        applied: &Applied,
+        proposal: &LogProposal,
+        applied: &ApplyOutcome,
         took_effect: bool,
     ) {
         let index = at.index;
         let is_safeguarded = state.feature_level() >= SAFEGUARDS_LEVEL;
         self.safeguarded_since = is_safeguarded.then(|| self.safeguarded_since.unwrap_or(index));
 
-        if took_effect && let Command::SubmitJob { id: Some(id), .. } = &proposal.command {
+        if took_effect && let LogCommand::SubmitJob { id: Some(id), .. } = &proposal.command {
             let before = self.job_now(id.as_str());
-            ledger.hold(Rule::OneCreate, before.is_none(), || {
+            ledger.check(Invariant::OneCreate, before.is_none(), || {
                 format!("entry {index} creates job {id}, which is there and {before:?}")
             });
         }
@@ -193,16 +193,16 @@ impl Jobs {
         // An entry whose request id was used before gets the earlier response. Below level 11, that may be the response
         // to a different request.
         let own_refusal = refusal(&applied.reply).filter(|_| applied.reply.index == index.0);
-        if let Command::SubmitJob { id: Some(id), .. } = &proposal.command
+        if let LogCommand::SubmitJob { id: Some(id), .. } = &proposal.command
             && let Some(refusal) = own_refusal
             && refusal.code() == pb::RefusalCode::AlreadyExists
         {
             let before = self.job_now(id.as_str());
-            ledger.hold(Rule::OneCreate, before.is_some(), || {
+            ledger.check(Invariant::OneCreate, before.is_some(), || {
                 format!("entry {index} refuses to create job {id}: {refusal:?}; it is not there")
             });
         }
-        if let Command::DeleteJob { id } = &proposal.command
+        if let LogCommand::DeleteJob { id } = &proposal.command
             && let Some(refusal) = own_refusal
         {
             let before = self.job_now(id.as_str());
@@ -214,16 +214,16 @@ impl Jobs {
                 }
                 _ => true,
             };
-            ledger.hold(Rule::DeleteTaken, holds, || {
+            ledger.check(Invariant::DeleteTaken, holds, || {
                 format!("entry {index} refuses to delete job {id}: {refusal:?}; it is {before:?}")
             });
         }
-        if let Command::AttemptRefused { attempt, .. } = &proposal.command
+        if let LogCommand::AttemptRefused { attempt, .. } = &proposal.command
             && !applied.touched.is_empty()
         {
             self.claims.push(Claim::Refused(index, attempt.clone()));
         }
-        self.fleet.applied(ledger, state, index, proposal, applied, took_effect);
+        self.fleet.check_entry(ledger, state, index, proposal, applied, took_effect);
         let claims = results::check(
             ledger,
             state,
@@ -234,31 +234,31 @@ impl Jobs {
         );
         self.claims.extend(claims);
         let canceled_until = match &proposal.command {
-            Command::CancelJob { id, .. } => self.cancels.get(id).map(|cancel| cancel.due),
+            LogCommand::CancelJob { id, .. } => self.cancels.get(id).map(|cancel| cancel.due),
             _ => None,
         };
 
         // Tasks before jobs, because a job that has ended must not have unfinished tasks.
         for key in &applied.touched {
             match key {
-                RecordKey::Executor(id) => self.executor(ledger, state, index, *id),
-                RecordKey::Task(key) => self.task(ledger, state, index, key, &applied.touched),
+                RecordId::Executor(id) => self.executor(ledger, state, index, *id),
+                RecordId::Task(key) => self.task(ledger, state, index, key, &applied.touched),
                 _ => {}
             }
         }
         let deleted = applied
             .touched
             .iter()
-            .filter(|key| matches!(key, RecordKey::Job(id) if state.job(id).is_none()))
+            .filter(|key| matches!(key, RecordId::Job(id) if state.job(id).is_none()))
             .count();
         for key in &applied.touched {
-            if let RecordKey::Job(id) = key {
+            if let RecordId::Job(id) = key {
                 self.job(ledger, state, proposal, id, deleted);
             }
         }
         if took_effect && refusal(&applied.reply).is_none() {
             self.accepted(ledger, state, index, &proposal.command);
-            if let Command::CancelJob { id, timeout_ms } = &proposal.command {
+            if let LogCommand::CancelJob { id, timeout_ms } = &proposal.command {
                 delays::canceled(ledger, state, id, *timeout_ms, canceled_until);
             }
         }
@@ -273,10 +273,10 @@ impl Jobs {
     }
 
     /// Checks that the leader has forced all overdue cancellations.
-    fn overdue(&mut self, ledger: &mut Ledger, now: u64, at: LogPosition, command: &Command) {
+    fn overdue(&mut self, ledger: &mut Ledger, now: u64, at: LogPosition, command: &LogCommand) {
         let Some(ends_at) = self.ends_at else { return };
         let leadership = &mut self.leadership;
-        if matches!(command, Command::ForceCancel { .. }) {
+        if matches!(command, LogCommand::ForceCancel { .. }) {
             // Only one such entry is in flight at a time.
             leadership.busy_until = leadership.busy_until.max(ends_at);
         }
@@ -287,7 +287,7 @@ impl Jobs {
                 cancel.since = now;
             }
             let until = cancel.since.max(cancel.due).saturating_add(FORCED_WITHIN_MS);
-            ledger.hold(Rule::CancelForced, now <= until, || {
+            ledger.check(Invariant::CancelForced, now <= until, || {
                 let (index, due) = (at.index, cancel.due);
                 format!("at entry {index}, the cancel of job {id} has had time until {due}; it is {now}")
             });
@@ -295,20 +295,21 @@ impl Jobs {
     }
 
     /// Checks the effect of an accepted command.
-    fn accepted(&mut self, ledger: &mut Ledger, state: &State, index: Index, command: &Command) {
-        if let Command::RemoveExecutor { executor } = command {
+    fn accepted(&mut self, ledger: &mut Ledger, state: &State, index: Index, command: &LogCommand) {
+        if let LogCommand::RemoveExecutor { executor } = command {
             let leaving = |it: &pb::Executor| it.removing || it.drain() == pb::ExecutorDrain::Leaving;
             let leaves = state.executor(*executor).is_none_or(leaving);
-            ledger
-                .hold(Rule::Removing, leaves, || format!("entry {index} does not mark executor {executor}"));
+            ledger.check(Invariant::Removing, leaves, || {
+                format!("entry {index} does not mark executor {executor}")
+            });
         }
-        if let Command::RegisterExecutor { request, .. } = command {
+        if let LogCommand::RegisterExecutor { request, .. } = command {
             let ended = ExecutorId(request.ended_executor);
             let former = self.executors.get(&ended);
             let goes = former.is_some_and(|life| life.to == Some(index));
             let named = former.is_some_and(|life| life.incarnation == request.ended_incarnation);
             let holds = if named { state.executor(ended).is_none() } else { !goes };
-            ledger.hold(Rule::Replaced, holds, || {
+            ledger.check(Invariant::Replaced, holds, || {
                 format!(
                     "entry {index} registers in place of executor {ended} of incarnation {}; it is {:?}",
                     request.ended_incarnation,
@@ -316,10 +317,10 @@ impl Jobs {
                 )
             });
         }
-        if let Command::CancelJob { id, .. } = command {
+        if let LogCommand::CancelJob { id, .. } = command {
             let after = self.job_now(id.as_str());
             let holds = after.is_some_and(|after| after == JobState::Canceling || job_ended(after));
-            ledger.hold(Rule::CancelKept, holds, || {
+            ledger.check(Invariant::CancelKept, holds, || {
                 format!("entry {index} cancels job {id}, which is then {after:?}")
             });
         }
@@ -330,14 +331,14 @@ impl Jobs {
         match self.executors.get_mut(&id) {
             None => {
                 let last = self.executors.keys().next_back().copied();
-                ledger.hold(Rule::ExecutorFresh, there && last.is_none_or(|last| last < id), || {
+                ledger.check(Invariant::ExecutorFresh, there && last.is_none_or(|last| last < id), || {
                     format!("entry {index} registers executor {id}; the last one was {last:?}")
                 });
                 let incarnation = state.executor(id).map_or(0, |executor| executor.incarnation);
                 self.executors.insert(id, Registered { incarnation, from: index, to: None });
             }
             Some(life) => {
-                ledger.hold(Rule::ExecutorFresh, !there || life.to.is_none(), || {
+                ledger.check(Invariant::ExecutorFresh, !there || life.to.is_none(), || {
                     format!("entry {index} brings executor {id} back, which went at {:?}", life.to)
                 });
                 if !there && life.to.is_none() {
@@ -354,7 +355,7 @@ impl Jobs {
         state: &State,
         index: Index,
         key: &TaskKey,
-        touched: &[RecordKey],
+        touched: &[RecordId],
     ) {
         let Some(new) = state.task(key) else {
             self.tasks.remove(key);
@@ -362,14 +363,14 @@ impl Jobs {
         };
         let Some(old) = self.tasks.insert(key.clone(), new.clone()) else {
             let fresh = new.epoch == 0 || new.state() == TaskState::Assigned;
-            ledger.hold(Rule::TaskEdges, fresh, || format!("entry {index} makes task {key}: {new:?}"));
+            ledger.check(Invariant::TaskEdges, fresh, || format!("entry {index} makes task {key}: {new:?}"));
             return;
         };
         let told = || format!("entry {index} moves task {key} from {} to {}", brief(&old), brief(new));
         let (from, to) = (old.state(), new.state());
         let same_epoch = new.epoch == old.epoch;
         if task_ended(from) {
-            ledger.hold(Rule::TerminalStays, from == to && same_epoch, told);
+            ledger.check(Invariant::TerminalStays, from == to && same_epoch, told);
             return;
         }
         let edge = match to {
@@ -385,14 +386,14 @@ impl Jobs {
             TaskState::Finished => same_epoch && from != TaskState::Pending,
             TaskState::Unspecified => false,
         };
-        ledger.hold(Rule::TaskEdges, edge, told);
+        ledger.check(Invariant::TaskEdges, edge, told);
         if to == TaskState::Finished && from != to {
             let attempt = AttemptId { task: key.clone(), epoch: Epoch(new.epoch) };
             self.claims.push(Claim::Finished(index, attempt));
         }
         // A job that gets another version forgets the backoffs of the last.
         let is_switched =
-            touched.iter().any(|it| matches!(it, RecordKey::JobVersion((job, _)) if *job == key.job));
+            touched.iter().any(|it| matches!(it, RecordId::JobVersion((job, _)) if *job == key.job));
         if !is_switched {
             Self::tries(ledger, state, index, key, (&old, new));
         }
@@ -409,16 +410,16 @@ impl Jobs {
                 && old.stopping.is_empty()
                 && !is_switched;
             let waits = new.not_before_ms >= state.time().plus_ms(REFUSED_WAIT_MS).0;
-            ledger.hold(Rule::GivenBack, waits || !twice, || {
+            ledger.check(Invariant::GivenBack, waits || !twice, || {
                 format!("{}; it waits until {}, at {}", told(), new.not_before_ms, state.time())
             });
         }
         if new.epoch != old.epoch {
             let job = self.job_now(&new.job);
             let open = matches!(job, Some(JobState::Created | JobState::Running));
-            ledger.hold(Rule::TerminalStays, open, || format!("{}; its job is {job:?}", told()));
+            ledger.check(Invariant::TerminalStays, open, || format!("{}; its job is {job:?}", told()));
             let executor = state.executor(ExecutorId(new.executor));
-            ledger.hold(Rule::TaskEdges, executor.is_some(), || {
+            ledger.check(Invariant::TaskEdges, executor.is_some(), || {
                 format!("{}; there is no such executor", told())
             });
             let is_pinned = state.job(&key.job).is_some_and(|job| job.progress().executor != 0);
@@ -426,13 +427,13 @@ impl Jobs {
             let leaves = executor.is_some_and(|it| {
                 if is_system { !keeps_system_tasks(it) } else { it.removing || (it.drain != 0 && !is_pinned) }
             });
-            ledger.hold(Rule::Removing, !leaves, || format!("{}; that executor is to leave", told()));
+            ledger.check(Invariant::Removing, !leaves, || format!("{}; that executor is to leave", told()));
             let is_restarted = state.feature_level() >= V2_LEVEL
-                && record::<pb::Restart>(state, &RecordKey::Restart(key.job.clone()))
+                && record::<pb::Restart>(state, &RecordId::Restart(key.job.clone()))
                     .is_some_and(|it| it.index == index.0);
             // The longest wait is that for the job's id, which has no time.
             if from == TaskState::Pending && !is_switched && !is_restarted && old.not_before_ms != u64::MAX {
-                ledger.hold(Rule::Backoff, state.time().0 >= old.not_before_ms, || {
+                ledger.check(Invariant::Backoff, state.time().0 >= old.not_before_ms, || {
                     format!(
                         "{} at cluster time {}, and was to wait until {}",
                         told(),
@@ -453,8 +454,8 @@ impl Jobs {
         (old, new): (&pb::Task, &pb::Task),
     ) {
         if new.failures_total <= old.failures_total {
-            ledger.hold(
-                Rule::Tries,
+            ledger.check(
+                Invariant::Tries,
                 new.failures <= old.failures || new.last_end() != AttemptEnd::Lost,
                 || {
                     format!(
@@ -472,13 +473,13 @@ impl Jobs {
         };
         // After a long run, the count of failures starts over.
         let before = if online_ms != 0 && online_ms >= retry.reset_after_ms { 0 } else { old.failures };
-        ledger.hold(Rule::Tries, new.failures == before + 1, || {
+        ledger.check(Invariant::Tries, new.failures == before + 1, || {
             let counted = new.failures;
             format!("entry {index}: task {key} failed after {online_ms} ms and counts {counted} failures; before, {before}")
         });
         let most = retry.max_failures;
         let last = most != 0 && new.failures >= most;
-        ledger.hold(Rule::Tries, last == (new.state() == TaskState::Failed), || {
+        ledger.check(Invariant::Tries, last == (new.state() == TaskState::Failed), || {
             format!("entry {index}: task {key} is {}, with {} of {most} failures", brief(new), new.failures)
         });
         if new.state() == TaskState::Pending {
@@ -489,7 +490,7 @@ impl Jobs {
             }
             let least = state.time().0.saturating_add(wait.min(retry.backoff_max_ms));
             delays::waits(ledger, state, (index, key), new, Some(wait.min(retry.backoff_max_ms)));
-            ledger.hold(Rule::Backoff, new.not_before_ms >= least, || {
+            ledger.check(Invariant::Backoff, new.not_before_ms >= least, || {
                 format!(
                     "entry {index}: task {key} failed {} times and waits until {}; it is to wait until {least}",
                     new.failures, new.not_before_ms
@@ -504,20 +505,20 @@ impl Jobs {
         ledger: &mut Ledger,
         state: &State,
         index: Index,
-        proposal: &Proposal,
+        proposal: &LogProposal,
         id: &JobId,
     ) {
         let due = self.cancels.get(id).map_or(0, |cancel| cancel.due);
         // A job that is not forced itself may end in the same entry, with its last child.
         let is_forced = |jobs: &[JobId]| jobs.contains(id) || state.time().0 >= due;
-        if !matches!(&proposal.command, Command::ForceCancel { jobs } if is_forced(jobs)) {
-            if matches!(proposal.command, Command::ForceCancel { .. }) {
+        if !matches!(&proposal.command, LogCommand::ForceCancel { jobs } if is_forced(jobs)) {
+            if matches!(proposal.command, LogCommand::ForceCancel { .. }) {
                 ledger.reach(Situation::ParentEndsWithForcedChild);
             }
             let created = state.job(id).map_or(0, |job| job.created_index);
             return self.claims.push(Claim::Quiet(index, id.clone(), Index(created)));
         }
-        ledger.hold(Rule::CancelWaits, state.time().0 >= due, || {
+        ledger.check(Invariant::CancelWaits, state.time().0 >= due, || {
             format!(
                 "entry {index} forces the cancel of job {id} at {}; it has time until {due}",
                 state.time()
@@ -526,29 +527,39 @@ impl Jobs {
     }
 
     /// Checks a job that an entry has touched. `deleted`: how many jobs that entry has deleted.
-    fn job(&mut self, ledger: &mut Ledger, state: &State, proposal: &Proposal, id: &JobId, deleted: usize) {
+    fn job(
+        &mut self,
+        ledger: &mut Ledger,
+        state: &State,
+        proposal: &LogProposal,
+        id: &JobId,
+        deleted: usize,
+    ) {
         let index = state.index();
         let old = self.job_now(id.as_str());
         let record = state.job(id);
         let new = record.map(pb::Job::state);
         if let (Some(old), Some(new)) = (old, new) {
-            let rule = if job_ended(old) { Rule::TerminalStays } else { Rule::JobForward };
-            ledger.hold(rule, job_edge(old, new), || {
+            let rule = if job_ended(old) { Invariant::TerminalStays } else { Invariant::JobForward };
+            ledger.check(rule, job_edge(old, new), || {
                 format!("entry {index} moves job {id} from {old:?} to {new:?}")
             });
         }
         if let (Some(old), None) = (old, new) {
             let may = self.retention.may_go(ledger, state, proposal, id, old, deleted);
-            ledger.hold(Rule::DeleteTerminal, may, || {
+            ledger.check(Invariant::DeleteTerminal, may, || {
                 format!("entry {index}, {:?}, removes job {id}, which was {old:?}", proposal.command)
             });
         }
         if old.is_none() && new.is_some() {
             let asked = matches!(
                 proposal.command,
-                Command::SubmitJob { .. } | Command::Jobs { .. } | Command::StartRuns { .. }
+                LogCommand::SubmitJob { .. }
+                    | LogCommand::Jobs { .. }
+                    | LogCommand::ApplyJob { .. }
+                    | LogCommand::StartRuns { .. }
             );
-            ledger.hold(Rule::OneCreate, asked, || {
+            ledger.check(Invariant::OneCreate, asked, || {
                 format!("entry {index}, {:?}, makes job {id}", proposal.command)
             });
             self.retention.began(id, |other| {
@@ -560,7 +571,7 @@ impl Jobs {
             for number in 0..record.specification().own_tasks() {
                 let task = state.task(&TaskKey { job: id.clone(), number });
                 let holds = task.is_some_and(|task| task_ended(task.state()));
-                ledger.hold(Rule::TaskEdges, holds, || {
+                ledger.check(Invariant::TaskEdges, holds, || {
                     format!("entry {index}: job {id} is {:?}, its task {number} is {task:?}", record.state())
                 });
             }

@@ -2,7 +2,7 @@
 //! of steps, runs and workers are derived here: none is read from a record.
 
 use super::{
-    AddedRule, Ledger, Rule,
+    Invariant, Ledger,
     agent_rules::attempt_id,
     definitions::absent,
     reading::{Item, job_ended},
@@ -10,9 +10,9 @@ use super::{
 use bytes::Bytes;
 use pb::{JobState, Overlap, client_reply::Body, client_request::Body as Ask};
 use quorate_core::{
-    command::{AddedCommand, Command},
+    command::LogCommand,
     level::{EXTENDED_LEVEL, V2_LEVEL},
-    state::{Applied, RecordKey, State},
+    state::{ApplyOutcome, RecordId, State},
     types::{AttemptId, Epoch, ExecutorId, Index, JobId},
 };
 use quorate_proto::{v1 as pb, v2};
@@ -112,13 +112,13 @@ impl Template {
     /// Checks that an attempt of this template may run on a machine.
     fn check_machine(&self, ledger: &mut Ledger, attempt: &AttemptId, machine: Machine<'_>) {
         let Some(tail) = &self.tail else { return };
-        ledger.hold_added(AddedRule::TailKnown, machine.reads_tails, || {
+        ledger.check(Invariant::TailKnown, machine.reads_tails, || {
             format!("{attempt} has {tail:?}, and goes to an executor that reads no tails")
         });
 
         for selector in tail.placement.iter().flat_map(|placement| absent(&placement.required)) {
             let found = machine.labels.iter().find(|label| label.name == selector.label);
-            ledger.hold_added(AddedRule::LabelAbsent, found.is_none(), || {
+            ledger.check(Invariant::LabelAbsent, found.is_none(), || {
                 format!("{attempt} requires {selector}, and goes to an executor with {found:?}")
             });
         }
@@ -128,7 +128,7 @@ impl Template {
     fn check_specification(&self, ledger: &mut Ledger, attempt: &AttemptId, given: &pb::JobSpecification) {
         let expected = with_checked_port(self.specification.clone(), given);
         let sent = noticed(&expected);
-        ledger.hold(Rule::RunsAsSent, noticed(given) == sent, || {
+        ledger.check(Invariant::RunsAsSent, noticed(given) == sent, || {
             format!("{attempt} is given {:?} in place of {sent:?}", noticed(given))
         });
     }
@@ -157,31 +157,26 @@ impl Template {
 }
 
 impl Launches {
-    /// Notes an entry that has taken effect. With an added command, the released one is its outline.
+    /// Notes an entry that has taken effect.
     pub(super) fn applied(
         &mut self,
         ledger: &mut Ledger,
         state: &State,
-        (command, added): (&Command, Option<&AddedCommand>),
-        applied: &Applied,
+        command: &LogCommand,
+        applied: &ApplyOutcome,
     ) {
-        if let Some(AddedCommand::KnowExecutor { executor, level: V2_LEVEL.., .. }) = added {
+        if let LogCommand::KnowExecutor { executor, level: V2_LEVEL.., .. } = command {
             self.tail_readers.insert(*executor);
         }
 
         match (command, &applied.reply.body) {
-            (Command::SubmitJob { specification, .. }, Some(Body::Job(status))) => {
+            (LogCommand::SubmitJob { specification, .. }, Some(Body::Job(status))) => {
                 let id = status.job.as_ref().map_or("", |job| &job.id);
                 self.sent(ledger, state, (id, 0), (specification, None));
             }
-            (Command::Jobs { request }, Some(Body::JobChange(change))) => match &request.body {
+            (LogCommand::Jobs { request }, Some(Body::JobChange(change))) => match &request.body {
                 Some(Ask::ApplyJob(pb::ApplyJobRequest { specification: Some(sent), .. })) => {
-                    let tail = if let Some(AddedCommand::ApplyJob { tail, .. }) = added {
-                        tail.as_ref()
-                    } else {
-                        None
-                    };
-                    self.sent(ledger, state, (&change.id, change.version), (sent, tail));
+                    self.sent(ledger, state, (&change.id, change.version), (sent, None));
                 }
                 Some(Ask::ControlJob(it)) if it.action() == pb::JobAction::Run => {
                     self.run(state, &it.id, &change.id, &[]);
@@ -189,17 +184,22 @@ impl Launches {
                 Some(Ask::RunJob(it)) => self.run(state, &it.id, &change.id, &it.parameters),
                 _ => {}
             },
-            (Command::SetLevel { .. }, _) if state.feature_level() < EXTENDED_LEVEL => self.forget_ports(),
+            (LogCommand::ApplyJob { request, tail }, Some(Body::JobChange(change)))
+                if let Some(sent) = &request.specification =>
+            {
+                self.sent(ledger, state, (&change.id, change.version), (sent, tail.as_deref()));
+            }
+            (LogCommand::SetLevel { .. }, _) if state.feature_level() < EXTENDED_LEVEL => self.forget_ports(),
             _ => {}
         }
 
         for key in &applied.touched {
             match key {
                 // A child has what its parent had when it was made.
-                RecordKey::Job(id) => {
+                RecordId::Job(id) => {
                     _ = state.job(id).and_then(|job| self.template(state, job, job.progress().version));
                 }
-                RecordKey::Task(key) => {
+                RecordId::Task(key) => {
                     let task = state.task(key).filter(|task| task.epoch == state.index().0);
                     if let Some((job, task)) = state.job(&key.job).zip(task) {
                         self.place(
@@ -229,12 +229,12 @@ impl Launches {
 
         let known = self.templates.insert(key, Arc::new(Template::of(sent.clone(), tail.cloned())));
         let is_same = known.as_ref().is_none_or(|known| noticed(&known.specification) == noticed(sent));
-        ledger.hold(Rule::RunsAsSent, is_same, || {
+        ledger.check(Invariant::RunsAsSent, is_same, || {
             format!("version {version} of job {id} is {known:?}, and {sent:?} too")
         });
 
         let has_same_tail = known.as_ref().is_none_or(|known| known.tail.as_ref() == tail);
-        ledger.hold_added(AddedRule::TailExact, has_same_tail, || {
+        ledger.check(Invariant::TailExact, has_same_tail, || {
             format!("version {version} of job {id} is {known:?}, and has the tail {tail:?} too")
         });
     }
@@ -288,8 +288,8 @@ impl Launches {
         task: &pb::Task,
     ) {
         let Some(template) = self.template(state, of, task.version) else {
-            return ledger.fail(
-                Rule::RunsAsSent,
+            return ledger.report(
+                Invariant::RunsAsSent,
                 format!("{attempt} has version {}, which nobody has sent", task.version),
             );
         };
@@ -301,7 +301,7 @@ impl Launches {
 
         let is_open = |step: &&String| job(state, step).is_some_and(|it| it.state() != JobState::Finished);
         let open = template.after_steps.iter().find(is_open);
-        ledger.hold_at_stake(Rule::AfterKept, !template.after_steps.is_empty(), open.is_none(), || {
+        ledger.check_at_stake(Invariant::AfterKept, !template.after_steps.is_empty(), open.is_none(), || {
             format!("{attempt} is placed before {open:?} has finished")
         });
 
@@ -310,7 +310,9 @@ impl Launches {
                 it.progress().parent == run.progress().parent && it.created_index < run.created_index
             };
             let other = state.jobs().map(|(_, job)| job).filter(is_earlier).find(|it| !job_ended(it.state()));
-            ledger.hold(Rule::RunOnce, other.is_none(), || format!("{attempt} is placed beside {other:?}"));
+            ledger.check(Invariant::RunOnce, other.is_none(), || {
+                format!("{attempt} is placed beside {other:?}")
+            });
         }
         self.with_reserved_ports.extend((state.feature_level() >= EXTENDED_LEVEL).then(|| attempt.clone()));
         self.placed.insert(attempt, template);
@@ -328,7 +330,7 @@ impl Launches {
         let Some(template) = self.placed.get(attempt) else { return };
 
         template.check_machine(ledger, attempt, machine);
-        ledger.hold_added(AddedRule::TailExact, tail == template.tail.as_ref(), || {
+        ledger.check(Invariant::TailExact, tail == template.tail.as_ref(), || {
             format!("{attempt} is started with the tail {tail:?} in place of {:?}", template.tail)
         });
     }
@@ -365,7 +367,7 @@ impl Launches {
             told_port(started, &port.name).is_some_and(|it| [0, it].contains(&port.number))
         };
         let is_told = extension.ports.iter().all(has_port);
-        ledger.hold(Rule::RunsAsSent, is_told, || {
+        ledger.check(Invariant::RunsAsSent, is_told, || {
             format!("{attempt} has {extension:?}, and gets {:?}", started.environment)
         });
 
@@ -377,7 +379,7 @@ impl Launches {
             let mut items = [before.last()].into_iter().chain(since.iter().map(Some));
             let is_true =
                 items.any(|item| item.and_then(|it| Some(&it.1.as_ref()?.0)) == secret.value.as_ref());
-            ledger.hold(Rule::RunsAsSent, is_true, || {
+            ledger.check(Invariant::RunsAsSent, is_true, || {
                 format!("{attempt} gets {secret:?}; its key had {history:?}")
             });
         }

@@ -2,7 +2,7 @@
 //! [`pages`](super::pages).
 
 use super::{
-    Ledger, Rule,
+    Invariant, Ledger,
     pages::{page, records},
     reading::brief,
 };
@@ -50,7 +50,7 @@ pub(super) fn check(
         return;
     };
 
-    ledger.hold(Rule::ListTrue, verdict.is_ok(), || {
+    ledger.check(Invariant::ListTrue, verdict.is_ok(), || {
         format!("{} is answered {reply:?}; the records say {verdict:?}", brief(request))
     });
 }

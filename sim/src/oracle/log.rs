@@ -1,7 +1,7 @@
 //! Checks the length of each node's log: entries that a snapshot includes are compacted, and a leader accepts no more
 //! than its limit of uncommitted bytes.
 
-use super::{Ledger, Rule};
+use super::{Invariant, Ledger};
 use crate::{machines::master::Master, plan::MastersPlan};
 use quorate_core::{
     Input, Node, limits,
@@ -98,7 +98,7 @@ impl Logs {
                 || (bytes <= held && lacked(raft, now, plan).is_some_and(|has| has < released))
                 || (bytes <= plan.log.held_bytes.min(node.state().bytes())
                     && spares_a_snapshot(node, released));
-            ledger.hold(Rule::LogReleased, holds, || {
+            ledger.check(Invariant::LogReleased, holds, || {
                 format!(
                     "node {} has a snapshot of {}, and keeps its log from {} on; {} is durable",
                     master.id,
@@ -112,7 +112,7 @@ impl Logs {
         let handing = raft.role() == Role::Leader && raft.transferring().is_some();
         // The entry that confirms a change in progress is empty.
         let taken = last > master.ended_at && raft.entry(last).is_some_and(|entry| !entry.data.is_empty());
-        ledger.hold(Rule::HandsOverStill, !handing || !taken || !master.handed_over, || {
+        ledger.check(Invariant::HandsOverStill, !handing || !taken || !master.handed_over, || {
             format!(
                 "leader {} takes entry {last} while it hands over to {:?}",
                 master.id,
@@ -126,7 +126,7 @@ impl Logs {
         let all: usize = (raft.commit().0 + 1..=last.0).map(|index| bytes(Index(index))).sum();
         // The first entry of a term is empty, and a single entry of any size is always accepted.
         let holds = all <= uncommitted || bytes(last) == 0 || all == bytes(last);
-        ledger.hold(Rule::UncommittedBounded, holds, || {
+        ledger.check(Invariant::UncommittedBounded, holds, || {
             format!(
                 "leader {} takes entry {last} of {} bytes; {all} bytes are uncommitted with it, {uncommitted} is the most",
                 master.id,
@@ -155,7 +155,7 @@ fn snapshot_due(ledger: &mut Ledger, master: &Master, told: &mut Told, plan: &Ma
         return;
     }
     let newest = raft.snapshot().map_or(Index(0), |at| at.index).max(told.saves);
-    ledger.hold(Rule::SnapshotDue, index.0.saturating_sub(newest.0) < plan.snapshot_entries, || {
+    ledger.check(Invariant::SnapshotDue, index.0.saturating_sub(newest.0) < plan.snapshot_entries, || {
         format!(
             "node {} has carried out {index}, and begins no snapshot; its last one is of {newest}, and {} entries are between two",
             master.id, plan.snapshot_entries
@@ -199,14 +199,14 @@ pub(crate) fn is_bounded_behind(
     let kept = last.saturating_sub(first);
     let most = plan.trailing_entries + LOG_SNAPSHOTS * plan.snapshot_entries + LOG_SLACK;
     let held = raft.log_bytes() <= held;
-    ledger.hold(Rule::LogBounded, held || kept <= most, || {
+    ledger.check(Invariant::LogBounded, held || kept <= most, || {
         format!("node {id} keeps {kept} entries of its log; its snapshots leave at most {most}")
     });
     let sizes =
         (first..=last).filter_map(|index| raft.entry(Index(index))).map(|entry| entry.data.len() as u64);
     let (bytes, largest) = sizes.fold((0, 0), |(all, largest), size| (all + size, size.max(largest)));
     let most = log.trailing_bytes + LOG_SNAPSHOTS * between + LOG_SLACK_BYTES + largest;
-    ledger.hold(Rule::LogBounded, held || bytes <= most, || {
+    ledger.check(Invariant::LogBounded, held || bytes <= most, || {
         format!("node {id} keeps {bytes} bytes of its log; its snapshots leave at most {most}")
     });
 }

@@ -1,8 +1,8 @@
 //! The members with their parts, addresses, priorities and data directories, computed from the requests that changed them and
 //! compared with the state's own record. A member that a change does not name stays as it was.
 
-use super::{Ledger, Rule};
-use quorate_core::{command::Command, state::State, types::Index};
+use super::{Invariant, Ledger};
+use quorate_core::{command::LogCommand, state::State, types::Index};
 use quorate_proto::v1::{self as pb, MemberPart, member_change::Change};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -40,17 +40,17 @@ impl Roster {
         ledger: &mut Ledger,
         state: &State,
         index: Index,
-        command: &Command,
+        command: &LogCommand,
         taken: bool,
     ) {
         match command {
-            Command::FoundMembers { members } if self.members.is_empty() => {
+            LogCommand::FoundMembers { members } if self.members.is_empty() => {
                 let founders = pb::Membership { members: members.clone(), ..Default::default() };
                 self.members = by_id(&founders);
             }
-            Command::ChangeMembers { changes } if taken => self.changed(changes),
-            Command::LeaveJoint => self.outgoing.clear(),
-            Command::KnowMember { node, storage } => {
+            LogCommand::ChangeMembers { changes } if taken => self.changed(changes),
+            LogCommand::LeaveJoint => self.outgoing.clear(),
+            LogCommand::KnowMember { node, storage } => {
                 if let Some(member) = self.members.get_mut(&node.0).filter(|member| member.storage == 0) {
                     // One that it had before is not taken again, which the state knows.
                     let known = state.members().and_then(|members| members.get(*node));
@@ -119,7 +119,7 @@ impl Roster {
         }
     }
 
-    fn compare(&self, ledger: &mut Ledger, state: &State, index: Index, command: &Command) {
+    fn compare(&self, ledger: &mut Ledger, state: &State, index: Index, command: &LogCommand) {
         let Some(members) = state.members() else { return };
         let record = members.record();
         let outgoing: BTreeSet<u64> = record.outgoing.iter().copied().collect();
@@ -127,7 +127,7 @@ impl Roster {
         // A member that is being removed votes until the joint configuration is left.
         found.retain(|id, _| self.members.contains_key(id) || !outgoing.contains(id));
         let holds = found == self.members && outgoing == self.outgoing;
-        ledger.hold(Rule::MembersFollow, holds, || {
+        ledger.check(Invariant::MembersFollow, holds, || {
             format!(
                 "entry {index}, {command:?}, makes the members {found:?}, before {outgoing:?}; they are to be {:?}, before {:?}",
                 self.members, self.outgoing
@@ -155,18 +155,18 @@ mod tests {
     use super::*;
     use crate::oracle::reading::refusal;
     use quorate_core::{
-        command::{Proposal, RequestId},
+        command::{LogProposal, RequestId},
         state::ApplyContext,
         types::SessionId,
     };
     use quorate_proto::v1::client_reply::Body;
 
-    fn change(change: Change) -> Command {
-        Command::ChangeMembers { changes: vec![pb::MemberChange { change: Some(change) }] }
+    fn change(change: Change) -> LogCommand {
+        LogCommand::ChangeMembers { changes: vec![pb::MemberChange { change: Some(change) }] }
     }
 
     /// A state that carries out one of these, and a roster that hears of the other; both with three voters.
-    fn follow(carried_out: Command, asked: &Command) -> Option<Rule> {
+    fn follow(carried_out: LogCommand, asked: &LogCommand) -> Option<Invariant> {
         let member = |id: u64| pb::MemberRecord {
             id,
             peer_address: format!("m{id}:1"),
@@ -175,22 +175,25 @@ mod tests {
             part: MemberPart::Voter.into(),
             ..pb::MemberRecord::default()
         };
-        let found = Command::FoundMembers { members: (1..=3).map(member).collect() };
+        let found = LogCommand::FoundMembers { members: (1..=3).map(member).collect() };
         let (mut state, mut roster, mut ledger) = (State::default(), Roster::default(), Ledger::default());
-        let propose =
-            |state: &State, request, command| Proposal { time: state.time(), wall_ms: 0, request, command };
-        let open = propose(&state, None, Command::OpenSession { ttl_ms: 60_000 });
-        let opened = state.apply(&ApplyContext { index: Index(1) }, open);
+        let propose = |state: &State, request, command| {
+            let mut proposal = LogProposal::new(state.time(), 0, command);
+            proposal.request = request;
+            proposal
+        };
+        let open = propose(&state, None, LogCommand::OpenSession { ttl_ms: 60_000 });
+        let opened = state.apply_proposal(&ApplyContext { index: Index(1) }, open);
         let Some(Body::OpenSession(open)) = opened.reply.body else { panic!("no session was opened") };
         let request = RequestId { session: SessionId(open.session), sequence: 1, lowest_open: 1 };
         for (index, carried_out, asked) in [(2, found.clone(), &found), (3, carried_out, asked)] {
             let index = Index(index);
             let proposal = propose(&state, Some(request), carried_out);
-            let applied = state.apply(&ApplyContext { index }, proposal);
+            let applied = state.apply_proposal(&ApplyContext { index }, proposal);
             assert_eq!(refusal(&applied.reply), None);
             roster.applied(&mut ledger, &state, index, asked, true);
         }
-        ledger.violation.map(|violation| violation.rule)
+        ledger.first_violation().map(|violation| violation.rule)
     }
 
     #[test]
@@ -198,10 +201,10 @@ mod tests {
         let (demoted, removed) = (change(Change::Demote(3)), change(Change::Remove(3)));
         assert_eq!(follow(demoted.clone(), &demoted), None);
         assert_eq!(follow(removed.clone(), &removed), None);
-        assert_eq!(follow(removed.clone(), &demoted), Some(Rule::MembersFollow));
-        assert_eq!(follow(demoted, &removed), Some(Rule::MembersFollow));
+        assert_eq!(follow(removed.clone(), &demoted), Some(Invariant::MembersFollow));
+        assert_eq!(follow(demoted, &removed), Some(Invariant::MembersFollow));
         let preferred = |priority| change(Change::Priority(pb::MemberPriority { id: 2, priority }));
         assert_eq!(follow(preferred(5), &preferred(5)), None);
-        assert_eq!(follow(preferred(0), &preferred(5)), Some(Rule::MembersFollow));
+        assert_eq!(follow(preferred(0), &preferred(5)), Some(Invariant::MembersFollow));
     }
 }

@@ -1,6 +1,6 @@
 //! Checks lists of executors, jobs and tasks against the records themselves, page by page.
 
-use super::{Ledger, Rule, reading::brief};
+use super::{Invariant, Ledger, reading::brief};
 use bytes::Bytes;
 use core::fmt::Debug;
 use pb::{JobState, JobType, TaskState, client_reply::Body, client_request::Body as Ask};
@@ -252,7 +252,7 @@ pub(super) fn check(
         }
         _ => return,
     };
-    ledger.hold(Rule::ListTrue, holds, || {
+    ledger.check(Invariant::ListTrue, holds, || {
         format!("{} is answered {reply:?}; the records say {known}", brief(request))
     });
 }

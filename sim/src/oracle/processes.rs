@@ -1,6 +1,6 @@
 //! Checks the processes that really run on all machines, whatever masters and agents believe.
 
-use super::{Ledger, Rule, results::Claim};
+use super::{Invariant, Ledger, results::Claim};
 use pb::{executor_call::Body, executor_call_reply::Body as Answer};
 use quorate_core::{
     agent::ProcessEvent,
@@ -69,7 +69,7 @@ impl ProcessRules {
     /// An agent starts an attempt with a deadline for its guard.
     pub fn start(&mut self, ledger: &mut Ledger, machine: u8, attempt: &AttemptId, slots: u32) {
         let fresh = self.started.insert(attempt.clone(), slots).is_none();
-        ledger.hold(Rule::StartedOnce, fresh, || {
+        ledger.check(Invariant::StartedOnce, fresh, || {
             format!("machine {machine} starts attempt {attempt}, which was started before")
         });
     }
@@ -77,7 +77,7 @@ impl ProcessRules {
     /// Checks a deadline that an agent gives its guards. `acknowledged`: the end of its lease by its own clock.
     #[allow(clippy::unused_self, reason = "it belongs to the rules of ground truth")]
     pub fn deadline(&self, ledger: &mut Ledger, machine: u8, deadline: Time, acknowledged: Time) {
-        ledger.hold(Rule::DeadlineKept, deadline <= acknowledged, || {
+        ledger.check(Invariant::DeadlineKept, deadline <= acknowledged, || {
             format!("machine {machine} lets its work run until {deadline:?}; its lease lasts until {acknowledged:?}")
         });
     }
@@ -91,7 +91,7 @@ impl ProcessRules {
             .insert(serial, RunningProcess { attempt: attempt.clone(), machine, executor, created, slots });
         let here = self.runs.values().filter(|runs| executor.is_some() && runs.executor == executor);
         let taken: u32 = here.map(|runs| runs.slots).sum();
-        ledger.hold(Rule::SlotsKept, taken <= most, || {
+        ledger.check(Invariant::SlotsKept, taken <= most, || {
             format!("machine {machine} runs {attempt} and others of executor {executor:?} on {taken} slots of {most}")
         });
         let task = (attempt.task.clone(), created);
@@ -111,7 +111,7 @@ impl ProcessRules {
         let is_namesake =
             |it: &&RunningProcess| it.attempt.task.job == new.attempt.task.job && it.created != new.created;
         let other = self.runs.values().filter(counts).find(is_namesake);
-        ledger.hold(Rule::IdFree, other.is_none(), || format!("{new:?} runs beside {other:?}"));
+        ledger.check(Invariant::IdFree, other.is_none(), || format!("{new:?} runs beside {other:?}"));
     }
 
     /// The command of an attempt ended by itself.
@@ -171,7 +171,7 @@ impl ProcessRules {
             return;
         }
         let newest = self.terms.entry((machine, run, executor)).or_insert(term);
-        ledger.hold(Rule::StaleCall, *newest <= term, || {
+        ledger.check(Invariant::StaleCall, *newest <= term, || {
             format!("machine {machine} takes a call of term {term}, and took one of term {newest} before")
         });
         *newest = term.max(*newest);
@@ -182,12 +182,12 @@ impl ProcessRules {
         match claim {
             Claim::Finished(index, attempt) => {
                 let exit = self.exits.get(attempt).copied();
-                ledger.hold(Rule::ResultTrue, exit == Some(0), || {
+                ledger.check(Invariant::ResultTrue, exit == Some(0), || {
                     format!("entry {index} says that {attempt} finished; its exit code is {exit:?}")
                 });
             }
             Claim::Online(index, attempt) => {
-                ledger.hold(Rule::ResultTrue, self.healthy.contains(attempt), || {
+                ledger.check(Invariant::ResultTrue, self.healthy.contains(attempt), || {
                     format!("entry {index} says that {attempt} is online, which it never was")
                 });
             }
@@ -198,13 +198,13 @@ impl ProcessRules {
                     Some(real) => *real == (*end, *code),
                     None => !matches!(end, pb::AttemptEnd::Exited | pb::AttemptEnd::Signaled),
                 };
-                ledger.hold(Rule::ResultTrue, is_true, || {
+                ledger.check(Invariant::ResultTrue, is_true, || {
                     format!("entry {index} says that {attempt} ended as {end:?} with {code}; really it was {real:?}")
                 });
             }
             Claim::Refused(index, attempt) => {
                 let key = (attempt.task.job.as_str().to_owned(), attempt.task.number, attempt.epoch.0);
-                ledger.hold(Rule::RefusalTrue, self.refused.contains(&key), || {
+                ledger.check(Invariant::RefusalTrue, self.refused.contains(&key), || {
                     format!("entry {index} says that {attempt} was refused for good, which no executor did")
                 });
             }
@@ -215,7 +215,7 @@ impl ProcessRules {
                         && runs.created == *created
                         && !self.frozen.contains(&runs.machine)
                 });
-                ledger.hold(Rule::CancelWaits, left.is_none(), || {
+                ledger.check(Invariant::CancelWaits, left.is_none(), || {
                     let (attempt, machine) = left.map_or((None, 0), |runs| (Some(&runs.attempt), runs.machine));
                     format!("entry {index} ends the canceled job {job}; {attempt:?} still runs on machine {machine}")
                 });
@@ -236,7 +236,7 @@ impl ProcessRules {
         let awake =
             |serial: &&u64| self.runs.get(serial).is_some_and(|runs| !self.frozen.contains(&runs.machine));
         let live: Vec<&u64> = self.by_task.get(task).into_iter().flatten().filter(awake).collect();
-        ledger.hold(Rule::OneAttemptRuns, live.len() <= 1, || {
+        ledger.check(Invariant::OneAttemptRuns, live.len() <= 1, || {
             let runs: Vec<String> = live
                 .iter()
                 .filter_map(|serial| self.runs.get(serial))
@@ -267,7 +267,7 @@ impl ProcessRules {
             .runs
             .values()
             .find(|runs| runs.executor == Some(executor) && !self.frozen.contains(&runs.machine));
-        ledger.hold(Rule::DeathLast, left.is_none(), || {
+        ledger.check(Invariant::DeathLast, left.is_none(), || {
             format!(
                 "executor {executor} is taken out of the cluster; it still runs {:?}",
                 left.map(|runs| runs.attempt.to_string())
@@ -309,7 +309,7 @@ mod tests {
         rules.up(&mut ledger, seen(2, 1, 2), &attempt(2), Index(1));
         assert_eq!(ledger.violation, None);
         rules.thaw(&mut ledger, 0);
-        assert_eq!(ledger.violation.unwrap().rule, Rule::OneAttemptRuns);
+        assert_eq!(ledger.first_violation().unwrap().rule, Invariant::OneAttemptRuns);
     }
 
     #[test]
@@ -317,13 +317,13 @@ mod tests {
         let (mut rules, mut ledger) = (ProcessRules::default(), Ledger::default());
         rules.up(&mut ledger, seen(1, 0, 1), &attempt(1), Index(1));
         rules.departed(&mut ledger, ExecutorId(1));
-        assert_eq!(ledger.violation.take().unwrap().rule, Rule::DeathLast);
+        assert_eq!(ledger.violation.take().unwrap().rule.widen(), Invariant::DeathLast);
         rules.down(1);
         rules.departed(&mut ledger, ExecutorId(1));
         rules.deadline(&mut ledger, 0, Time(5), Time(5));
         rules.start(&mut ledger, 0, &attempt(1), 1);
         assert_eq!(ledger.violation, None);
         rules.start(&mut ledger, 1, &attempt(1), 1);
-        assert_eq!(ledger.violation.unwrap().rule, Rule::StartedOnce);
+        assert_eq!(ledger.first_violation().unwrap().rule, Invariant::StartedOnce);
     }
 }

@@ -3,7 +3,7 @@
 
 pub use crate::machines::bookkeeping::Asked;
 
-use super::{Ledger, Rule, quorum::is_quorum};
+use super::{Invariant, Ledger, quorum::is_quorum};
 use crate::{machines::master::Master, metrics::situation::Situation};
 use quorate_core::{
     Input,
@@ -97,7 +97,7 @@ impl Promises {
                 }
 
                 let holds = free || self.handed.contains(&(master.id, term, to));
-                ledger.hold(Rule::PromiseKept, holds, || {
+                ledger.check(Invariant::PromiseKept, holds, || {
                     format!(
                         "node {} votes for {to} in term {term} at {now:?}; it has promised the leader of term {promised} to vote \
                          for nobody until {until:?}",
@@ -106,7 +106,7 @@ impl Promises {
                 });
             }
             Some(Body::Vote(vote)) if !vote.handed => {
-                ledger.hold(Rule::PromiseKept, free, || {
+                ledger.check(Invariant::PromiseKept, free, || {
                     format!(
                         "node {} stands in term {term} at {now:?}; it has promised the leader of term {promised} to vote for \
                          nobody until {until:?}",
@@ -155,7 +155,7 @@ impl Promises {
         }
 
         let holds = asked.alone || own.answers > asked.answers || self.asked(masters, at, time).alone;
-        ledger.hold(Rule::LeaseTrue, holds, || {
+        ledger.check(Invariant::LeaseTrue, holds, || {
             format!(
                 "leader {} answers {:?} without having asked anybody; no majority has promised to elect nobody else",
                 at + 1,

@@ -2,10 +2,10 @@
 //! added.
 
 use super::{
-    Ledger, Reference, Rule,
+    Invariant, Ledger, Reference,
     quorum::{is_quorum, place_of, reached},
 };
-use crate::{common::outline, machines::master::Master};
+use crate::{common::wire, machines::master::Master};
 use bytes::Bytes;
 use quorate_core::{
     Node,
@@ -114,7 +114,7 @@ impl Consensus {
         for entry in &write.entries {
             let known = self.written.entry((entry.index, entry.term));
             let (data, behind) = known.or_insert_with(|| (entry.data.clone(), previous));
-            ledger.hold(Rule::LogMatching, *data == entry.data && *behind == previous, || {
+            ledger.check(Invariant::LogMatching, *data == entry.data && *behind == previous, || {
                 format!(
                     "node {}: entry {:?} has data {:x} behind term {}, elsewhere {:x} behind term {}",
                     master.id,
@@ -137,7 +137,7 @@ impl Consensus {
     fn compaction(&self, ledger: &mut Ledger, master: &Master, write: &Write) {
         let Some(start) = write.start else { return };
         let covered = master.disk.image.snapshot.as_ref().map_or(Index(0), |snapshot| snapshot.at.index);
-        ledger.hold(Rule::CompactionCovered, start.index <= covered, || {
+        ledger.check(Invariant::CompactionCovered, start.index <= covered, || {
             format!("node {} cuts its log at {}, its snapshot covers {covered}", master.id, start.index)
         });
     }
@@ -153,7 +153,7 @@ impl Consensus {
             let hard_state = image.hard_state;
             let durable = hard_state.term > term
                 || (hard_state.term == term && hard_state.vote == Some(NodeId(envelope.to)));
-            ledger.hold(Rule::VoteDurable, durable, || {
+            ledger.check(Invariant::VoteDurable, durable, || {
                 format!(
                     "node {} grants term {term} to {}; on its disk: {hard_state:?}",
                     master.id, envelope.to
@@ -161,10 +161,10 @@ impl Consensus {
             });
             let first = *self.votes_given.entry((master.id.0, envelope.term)).or_insert(envelope.to);
             // Votes that the directory has forgotten do not count. Whether it may forget them is checked at that time.
-            ledger.hold(Rule::OneVote, first == envelope.to || term <= master.forgot, || {
+            ledger.check(Invariant::OneVote, first == envelope.to || term <= master.forgot, || {
                 format!("node {} votes in term {term} for {first} and for {}", master.id, envelope.to)
             });
-            ledger.hold(Rule::NoVoteWiped, !master.wiped, || {
+            ledger.check(Invariant::NoVoteWiped, !master.wiped, || {
                 format!("node {} was wiped and grants term {term} to {}", master.id, envelope.to)
             });
         }
@@ -178,7 +178,7 @@ impl Consensus {
             let on_disk = image.term_at(index);
             let holds =
                 index <= image.start.index || (on_disk.is_some() && (own.is_none() || own == on_disk));
-            ledger.hold(Rule::AckDurable, holds, || {
+            ledger.check(Invariant::AckDurable, holds, || {
                 format!(
                     "node {} acknowledges {index} (term {own:?}) to {}; on its disk: {:?} to {:?}, there {on_disk:?}",
                     master.id,
@@ -188,7 +188,7 @@ impl Consensus {
                 )
             });
             // Without this term on its disk, the node could follow an older leader again, and drop what it acknowledges here.
-            ledger.hold(Rule::AckDurable, index.0 == 0 || image.hard_state.term >= term, || {
+            ledger.check(Invariant::AckDurable, index.0 == 0 || image.hard_state.term >= term, || {
                 format!(
                     "node {} acknowledges {index} of term {term}; on its disk: {:?}",
                     master.id, image.hard_state
@@ -216,25 +216,29 @@ impl Consensus {
             before =
                 Seen { run: master.run, term: before.term, commit: self.base, voters, ..Seen::default() };
             let durable = master.disk.image.hard_state.term;
-            ledger.hold(Rule::TermGrows, term >= durable, || {
+            ledger.check(Invariant::TermGrows, term >= durable, || {
                 format!("node {} starts in term {term}, its disk says {durable}", master.id)
             });
             let (own, on_disk) = (raft.hard_state().vote, master.disk.image.hard_state.vote);
-            ledger.hold(Rule::VoteRemembered, term != durable || on_disk.is_none() || own == on_disk, || {
-                format!(
-                    "node {} starts in term {term} with vote {own:?}, its disk says {on_disk:?}",
-                    master.id
-                )
-            });
+            ledger.check(
+                Invariant::VoteRemembered,
+                term != durable || on_disk.is_none() || own == on_disk,
+                || {
+                    format!(
+                        "node {} starts in term {term} with vote {own:?}, its disk says {on_disk:?}",
+                        master.id
+                    )
+                },
+            );
         } else {
-            ledger.hold(Rule::TermGrows, term >= before.term, || {
+            ledger.check(Invariant::TermGrows, term >= before.term, || {
                 format!("node {} goes from term {} to {term}", master.id, before.term)
             });
         }
         if term > self.term_max {
             let begun = raft.role() == Role::Candidate || leads;
             let most = if begun { self.term_max.next() } else { self.term_max };
-            ledger.hold(Rule::TermObserved, term <= most, || {
+            ledger.check(Invariant::TermObserved, term <= most, || {
                 format!(
                     "node {} is {:?} in term {term}; the highest so far is {}",
                     master.id,
@@ -245,7 +249,7 @@ impl Consensus {
             self.term_max = term;
         }
         if master.wiped {
-            ledger.hold(Rule::NoVoteWiped, !raft.has_vote() && raft.role() == Role::Follower, || {
+            ledger.check(Invariant::NoVoteWiped, !raft.has_vote() && raft.role() == Role::Follower, || {
                 format!(
                     "node {} was wiped, and is {:?} with a vote: {}",
                     master.id,
@@ -261,7 +265,7 @@ impl Consensus {
         let voters = &before.voters.1;
         // A removed leader leads until the remaining members know of its removal.
         let may_lead = raft.membership().is_voter(master.id) || raft.is_confirming();
-        ledger.hold(Rule::LeaderVotes, !leads || may_lead, || {
+        ledger.check(Invariant::LeaderVotes, !leads || may_lead, || {
             format!("node {} leads in term {term}; the voters are {}", master.id, raft.membership())
         });
         if leads && !(before.leads && before.term == term) {
@@ -276,7 +280,7 @@ impl Consensus {
             Self::acks(ledger, masters, master, term);
         }
         if applied != before.applied {
-            ledger.hold(Rule::CommitGrows, applied >= before.applied && applied <= commit, || {
+            ledger.check(Invariant::CommitGrows, applied >= before.applied && applied <= commit, || {
                 format!(
                     "node {} applied {} and then {applied}; committed is {commit}",
                     master.id, before.applied
@@ -305,7 +309,7 @@ impl Consensus {
                 || peer.node.as_ref().is_some_and(|node| node.raft().term() > term);
             let Some(index) = raft.matched(peer.id).filter(|index| index.0 > 0 && !newer) else { continue };
             let Some(own) = raft.term_at(index) else { continue };
-            ledger.hold(Rule::AckCounts, image.holds(LogPosition { term: own, index }), || {
+            ledger.check(Invariant::AckCounts, image.holds(LogPosition { term: own, index }), || {
                 format!(
                     "leader {} of term {term} takes {index} (term {own}) to be on the disk of node {}; it holds {:?} to {:?}, there {:?}",
                     leader.id, peer.id, image.start, image.last(), image.term_at(index)
@@ -318,7 +322,7 @@ impl Consensus {
     fn follows(&self, ledger: &mut Ledger, node: NodeId, term: Term, leader: Option<NodeId>) {
         let Some((leader, &elected)) = leader.zip(self.leaders.get(&term)) else { return };
 
-        ledger.hold(Rule::OneLeader, leader == elected, || {
+        ledger.check(Invariant::OneLeader, leader == elected, || {
             format!("node {node} follows {leader} in term {term}, in which {elected} was elected")
         });
     }
@@ -329,12 +333,12 @@ impl Consensus {
         let Some(node) = &master.node else { return };
         let term = node.raft().term();
         let first = *self.leaders.entry(term).or_insert(master.id);
-        ledger.hold(Rule::OneLeader, first == master.id, || {
+        ledger.check(Invariant::OneLeader, first == master.id, || {
             format!("nodes {first} and {} lead in term {term}", master.id)
         });
         let votes = self.votes_durable.get(&(term, master.id)).cloned().unwrap_or_default();
         let won = |voters| is_quorum(voters, |place| votes.contains(&place));
-        ledger.hold(Rule::LeaderQuorum, won(voters) || won(node.raft().membership()), || {
+        ledger.check(Invariant::LeaderQuorum, won(voters) || won(node.raft().membership()), || {
             format!(
                 "node {} leads in term {term} with durable votes of places {votes:?}; the voters are {voters}",
                 master.id
@@ -345,7 +349,7 @@ impl Consensus {
             self.is_neighbour(ledger, master, node);
         }
         let (index, there) = (node.raft().last_index(), node.raft().term_at(node.raft().last_index()));
-        ledger.hold(Rule::FirstEntry, there == Some(term), || {
+        ledger.check(Invariant::FirstEntry, there == Some(term), || {
             format!("node {} leads in term {term}; its last entry {index} is of term {there:?}", master.id)
         });
         // Because of log matching, it is enough to check the last entry that was committed in an earlier term.
@@ -353,8 +357,8 @@ impl Consensus {
         if let Some(entry) = last.map(|at| self.committed[at].entry.position()) {
             let raft = node.raft();
             let has = raft.term_at(entry.index);
-            ledger.hold(
-                Rule::LeaderCompleteness,
+            ledger.check(
+                Invariant::LeaderCompleteness,
                 has == Some(entry.term) || entry.index < raft.first_index(),
                 || {
                     format!(
@@ -378,7 +382,7 @@ impl Consensus {
         let master = &masters[place];
         let Some(node) = &master.node else { return };
         let raft = node.raft();
-        ledger.hold(Rule::CommitGrows, to >= from && to <= raft.last_index(), || {
+        ledger.check(Invariant::CommitGrows, to >= from && to <= raft.last_index(), || {
             format!(
                 "node {} had committed {from}, and then {to}; its log ends at {}",
                 master.id,
@@ -387,19 +391,19 @@ impl Consensus {
         });
         if by_count {
             let there = raft.term_at(to);
-            ledger.hold(Rule::CommitOwnTerm, there == Some(raft.term()), || {
+            ledger.check(Invariant::CommitOwnTerm, there == Some(raft.term()), || {
                 format!("leader {} of term {} commits {to} of term {there:?}", master.id, raft.term())
             });
         }
         for index in (from.0 + 1..=to.0).map(Index) {
             let Some(entry) = raft.entry(index) else {
-                ledger.hold(Rule::StateMachineSafety, index <= self.frontier(), || {
+                ledger.check(Invariant::StateMachineSafety, index <= self.frontier(), || {
                     format!("node {} has {index} in a snapshot; committed is {}", master.id, self.frontier())
                 });
                 continue;
             };
             if let Some(known) = self.entry(index) {
-                ledger.hold(Rule::StateMachineSafety, known == entry, || {
+                ledger.check(Invariant::StateMachineSafety, known == entry, || {
                     format!(
                         "node {} commits {:?} (data {:x}); before, {:?} (data {:x}) was committed there",
                         master.id,
@@ -431,7 +435,7 @@ impl Consensus {
         let holds = |place: usize| {
             masters.get(place).is_some_and(|master| master.wiped || master.disk.image.holds(at))
         };
-        ledger.hold(Rule::CommitDurable, is_quorum(voters, holds) || is_quorum(now, holds), || {
+        ledger.check(Invariant::CommitDurable, is_quorum(voters, holds) || is_quorum(now, holds), || {
             let holders: Vec<usize> = (0..masters.len()).filter(|place| holds(*place)).collect();
             format!(
                 "node {} commits {at:?}; it is on the disks of places {holders:?}; the voters are {voters}",
@@ -444,7 +448,7 @@ impl Consensus {
     /// Checks that a node that decides uses the newest membership that any node has applied, or the one before it.
     fn is_neighbour(&self, ledger: &mut Ledger, master: &Master, node: &Node) {
         let [.., before, _] = self.memberships[..] else { return };
-        ledger.hold(Rule::NewestVoters, members_of(node) >= before, || {
+        ledger.check(Invariant::NewestVoters, members_of(node) >= before, || {
             format!(
                 "node {} decides with the members of entry {}; those of {before} and of a later one were carried out",
                 master.id,
@@ -459,14 +463,14 @@ impl Consensus {
 fn changes_in_turn(ledger: &mut Ledger, node: &Node, leader: NodeId, entries: &[Entry]) {
     let raft = node.raft();
     let changes = |entry: &Entry| {
-        outline::proposal_in(&entry.data).is_some_and(|proposal| proposal.command.changes_membership())
+        wire::proposal(&entry.data).is_some_and(|proposal| proposal.command.changes_membership())
     };
     for entry in entries.iter().filter(|entry| entry.term == raft.term() && changes(entry)) {
         let waits = (node.state().index().0 + 1..entry.index.0)
             .map(Index)
             .find(|index| raft.entry(*index).is_some_and(changes));
         let own = raft.term_at(raft.commit()).is_none_or(|term| term == raft.term());
-        ledger.hold(Rule::ChangeInTurn, waits.is_none() && own, || {
+        ledger.check(Invariant::ChangeInTurn, waits.is_none() && own, || {
             format!(
                 "leader {leader} of term {} adds the change {}; the one of {waits:?} is not carried out, {} is committed",
                 raft.term(),

@@ -1,11 +1,12 @@
 //! Reads requests, replies and records, for all oracles.
 
 use bytes::Bytes;
-use quorate_core::state::{RecordKey, State};
+use quorate_core::state::{RecordId, State};
 use quorate_proto::{
     v1::{
         self as pb, JobState, change_users_request::Change, client_reply::Body, client_request::Body as Ask,
     },
+    v2::{self, added_request::Body as AskV2},
     wire::Wire,
 };
 use std::fmt::Debug;
@@ -25,7 +26,7 @@ pub const fn refusal(reply: &pb::ClientReply) -> Option<&pb::Refusal> {
 }
 
 /// A record as it is stored, and not as a table has it.
-pub(super) fn record<M: Wire>(state: &State, key: &RecordKey) -> Option<M> {
+pub(super) fn record<M: Wire>(state: &State, key: &RecordId) -> Option<M> {
     let get = pb::GetRequest { key: key.public_key(), stale: true };
     let Body::Get(got) = state.query(&pb::ClientRequest { body: Some(get.into()) }).body? else {
         return None;
@@ -50,6 +51,48 @@ pub const fn job_ended(state: JobState) -> bool {
 #[must_use]
 pub fn request_id(request: &pb::ClientRequest) -> Option<&pb::RequestId> {
     request.body.as_ref()?.request_id()
+}
+
+/// A client's request of either package.
+#[derive(Clone, Copy)]
+pub(crate) struct RequestView<'a> {
+    /// The request, or its [form](crate::common::v1_form) in `quorate.v1`.
+    pub(crate) v1: &'a pb::ClientRequest,
+    pub(crate) v2: Option<&'a v2::AddedRequest>,
+}
+
+impl<'a> From<&'a pb::ClientRequest> for RequestView<'a> {
+    fn from(v1: &'a pb::ClientRequest) -> Self {
+        Self { v1, v2: None }
+    }
+}
+
+impl<'a> RequestView<'a> {
+    /// `None`: the request has no counterpart in `quorate.v1`.
+    pub(crate) const fn body(self) -> Option<&'a Ask> {
+        self.v1.body.as_ref()
+    }
+
+    pub(crate) fn v2_body(self) -> Option<&'a AskV2> {
+        self.v2?.body.as_ref()
+    }
+
+    /// The request id, if the request is a change within a session.
+    pub(crate) fn id(self) -> Option<&'a pb::RequestId> {
+        self.v2.map_or_else(|| request_id(self.v1), |request| request.id_field()?.as_ref())
+    }
+
+    pub(crate) fn encoded_len(self) -> usize {
+        self.v2.map_or_else(|| self.v1.encoded_len(), Wire::encoded_len)
+    }
+
+    /// A short description.
+    pub(crate) fn brief(self) -> String {
+        match (self.body(), self.v2_body()) {
+            (None, Some(body)) => short(body),
+            _ => brief(self.v1),
+        }
+    }
 }
 
 /// A value, or its beginning.

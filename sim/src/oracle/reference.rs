@@ -4,19 +4,19 @@
 pub use super::reading::{Item, refusal};
 
 use super::{
-    Jobs, Ledger, Rule, declared::Declared, definitions::Definitions, disk_space::Alarms, feeds::Feeds,
+    Invariant, Jobs, Ledger, declared::Declared, definitions::Definitions, disk_space::Alarms, feeds::Feeds,
     keys::Keys, launches::Launches, members::Roster, reading::is_denial, rights::Rights, segments::Segments,
     stamps::Stamps, unrepeated::Unrepeated,
 };
-use crate::{common::outline, machines::master::Master};
+use crate::{common::v1_form, machines::master::Master};
 use bytes::Bytes;
 use quorate_core::{
     codec,
-    command::{AddedCommand, Command, Expected, Proposal, RequestId},
+    command::{Expected, LogCommand, LogProposal, RequestId},
     contract::Entry,
     level,
     limits::{SESSION_REPLIES, SESSION_REPLY_BYTES},
-    state::{Applied, ApplyContext, FullApplied, RecordKey, State, StateHash},
+    state::{ApplyContext, ApplyOutcome, RecordId, State, StateHash},
     trace::TraceEvent,
     types::{AttemptId, Index, LeaseId, SessionId, Term},
 };
@@ -152,22 +152,26 @@ impl Default for Reference {
     }
 }
 
-/// What a leader proposes by itself, without being asked.
-const fn errand(command: &Command) -> Option<&'static str> {
-    Some(match command {
-        Command::ExpireLeases { .. } => "expire",
-        Command::Place => "place",
-        Command::ForceCancel { .. } => "force",
-        Command::ForgetJobs { .. } => "forget",
-        Command::ReportAttempts { .. } => "report",
-        Command::KnowMember { .. } => "know",
-        Command::LeaveJoint => "leave",
-        Command::SetLevel { .. } => "level",
-        Command::FoundMembers { .. } => "found",
-        Command::StartRuns { .. } => "run",
-        Command::CleanCatalog => "clean",
+/// The kind of work that a leader proposes by itself, with the executor that it is for, or else 0.
+const fn leader_work(command: &LogCommand) -> Option<(&'static str, u64)> {
+    let kind = match command {
+        // The reports of all executors may be overtaken by one entry.
+        LogCommand::ReportAttempts { executor, .. }
+        | LogCommand::KnowExecutor { executor, .. }
+        | LogCommand::ReportImages { executor, .. } => return Some(("report", executor.0)),
+        LogCommand::ExpireLeases { .. } => "expire",
+        LogCommand::Place => "place",
+        LogCommand::ForceCancel { .. } => "force",
+        LogCommand::ForgetJobs { .. } => "forget",
+        LogCommand::KnowMember { .. } => "know",
+        LogCommand::LeaveJoint => "leave",
+        LogCommand::SetLevel { .. } => "level",
+        LogCommand::FoundMembers { .. } => "found",
+        LogCommand::StartRuns { .. } => "run",
+        LogCommand::CleanCatalog | LogCommand::TendCatalog | LogCommand::PlaceSegments => "catalog",
         _ => return None,
-    })
+    };
+    Some((kind, 0))
 }
 
 /// The revision in the answer to a change.
@@ -241,134 +245,114 @@ impl Reference {
         }
         let version = entry.data[0];
         let level = self.state.feature_level();
-        ledger.hold(Rule::LevelWritten, version <= level::version(level), || {
+        ledger.check(Invariant::LevelWritten, version <= level::version(level), || {
             format!("entry {} of version {version} is committed at feature level {level}", entry.index)
         });
-        let proposal = match codec::decode_full(&entry.data, level::FEATURE_LEVEL) {
+        let proposal = match codec::decode_proposal(&entry.data, level::FEATURE_LEVEL) {
             Ok(proposal) => proposal,
             Err(error) => {
-                return ledger.fail(
-                    Rule::Contract,
+                return ledger.report(
+                    Invariant::Contract,
                     format!("committed entry {} does not decode: {error}", entry.index),
                 );
             }
         };
-        let digest = proposal.digest;
-        ledger.hold(Rule::LevelWritten, digest.is_none() || level >= level::REQUEST_DIGESTS_LEVEL, || {
-            format!("entry {} has the digest of a request at feature level {level}", entry.index)
-        });
+        ledger.check(
+            Invariant::LevelWritten,
+            proposal.digest.is_none() || level >= level::REQUEST_DIGESTS_LEVEL,
+            || format!("entry {} has the digest of a request at feature level {level}", entry.index),
+        );
 
-        let applied = self.state.apply_full(&ApplyContext { index: entry.index }, proposal.clone());
+        let applied = self.state.apply_proposal(&ApplyContext { index: entry.index }, proposal.clone());
         self.hashes.push(self.state.hash());
         if self.write_level_at(entry.index) != self.state.write_level() {
             self.write_levels.insert(entry.index, self.state.write_level());
         }
 
-        if let Err(error) = self.state.check_applied(&applied) {
-            ledger.fail(Rule::Tables, format!("after entry {}: {error}", entry.index));
+        if let Err(error) = self.state.check_records(&applied.touched) {
+            ledger.report(Invariant::Tables, format!("after entry {}: {error}", entry.index));
         }
         let whole = entry.index.0.is_multiple_of(WHOLE_CHECK_ENTRIES);
         let checked = if whole { self.state.check() } else { Ok(()) };
-        ledger.hold(Rule::Tables, checked.is_ok(), || format!("after entry {}: {checked:?}", entry.index));
-        let (proposal, added) = outline::of_proposal(proposal);
-        self.check_entry(ledger, entry, (proposal, added.as_deref()), digest, applied);
+        ledger.check(Invariant::Tables, checked.is_ok(), || {
+            format!("after entry {}: {checked:?}", entry.index)
+        });
+        self.check_entry(ledger, entry, &proposal, applied);
     }
 
-    /// Hands an entry that was just applied to all rules. With an added command, the proposal is its outline.
+    /// Hands an entry that was just applied to all rules.
     fn check_entry(
         &mut self,
         ledger: &mut Ledger,
         entry: &Entry,
-        (proposal, added): (Proposal, Option<&AddedCommand>),
-        digest: Option<u64>,
-        applied: FullApplied,
+        proposal: &LogProposal,
+        applied: ApplyOutcome,
     ) {
-        let has_touched = applied.has_touched();
-        let applied = applied.released;
-        let (caller, command) = proposal.command.split();
-        let proposal = Proposal { command, ..proposal };
-        if let Command::Keys { request, once: false } = &proposal.command {
-            self.unrepeated.settled(ledger, request);
+        let command = &proposal.command;
+        match command {
+            LogCommand::Keys { request, once: false } => self.unrepeated.settled(ledger, request),
+            LogCommand::PutBatch { batch } => self.unrepeated.settled(ledger, &v1_form::of_puts(&batch.puts)),
+            _ => {}
         }
 
-        if !self.admitted(ledger, caller.as_deref(), &proposal, &applied.reply) {
-            return self.jobs.applied(ledger, &self.state, entry.position(), &proposal, &applied, false);
+        if !self.admitted(ledger, proposal, &applied.reply) {
+            return self.jobs.check_entry(ledger, &self.state, entry.position(), proposal, &applied, false);
         }
-        self.session(ledger, entry.index, &proposal, digest, &applied);
-        let anew = self.is_asked_anew(&proposal, &applied.reply) && !is_denial(&applied.reply);
+        self.session(ledger, entry.index, proposal, &applied);
+        let anew = self.is_asked_anew(proposal, &applied.reply) && !is_denial(&applied.reply);
         if anew {
-            self.rights.follow_logouts(&self.state, added.filter(|_| refusal(&applied.reply).is_none()));
-            self.alarms.applied_full(ledger, &self.state, (&proposal.command, added), &applied.reply);
-            self.segments.applied(ledger, &self.state, (&proposal.command, added), &applied);
-            self.feeds.applied(ledger, (&self.state, &self.segments), (&proposal.command, added), &applied);
+            self.rights.follow_logouts(&self.state, refusal(&applied.reply).is_none().then_some(command));
+            self.alarms.check_entry(ledger, &self.state, command, &applied.reply);
+            self.segments.applied(ledger, &self.state, command, &applied);
+            self.feeds.applied(ledger, (&self.state, &self.segments), command, &applied);
         }
-        let first = self.request(ledger, entry.index, &proposal, &applied.reply);
+        let first = self.request(ledger, entry.index, proposal, &applied.reply);
         if first {
-            self.key(ledger, entry.index, &proposal, &applied.reply);
+            self.key(ledger, entry.index, proposal, &applied.reply);
         }
         if anew {
-            self.etcd_keys(ledger, (&proposal.command, added), &applied);
+            self.etcd_keys(ledger, command, &applied);
         }
-        // Clients ask for these, although their outline is a leader's own command.
-        if !matches!(
-            added,
-            Some(
-                AddedCommand::NoteBackup
-                    | AddedCommand::EndLogin(_)
-                    | AddedCommand::FreeCompacted
-                    | AddedCommand::RenewKeyLeases { .. }
-            )
-        ) {
-            self.useful(ledger, entry, &proposal.command, &applied, has_touched);
-        }
+        self.useful(ledger, entry, command, &applied);
 
-        self.members.applied(ledger, &self.state, entry.index, &proposal.command, first);
-        self.jobs.applied(ledger, &self.state, entry.position(), &proposal, &applied, first);
+        self.members.applied(ledger, &self.state, entry.index, command, first);
+        self.jobs.check_entry(ledger, &self.state, entry.position(), proposal, &applied, first);
         if anew {
-            self.definitions.applied(ledger, &self.state, (&proposal.command, added), &applied);
+            self.definitions.applied(ledger, &self.state, command, &applied);
         }
         if first {
-            self.launches.applied(ledger, &self.state, (&proposal.command, added), &applied);
-            self.stamps.applied(ledger.time, entry.index, &proposal.command);
+            self.launches.applied(ledger, &self.state, command, &applied);
+            self.stamps.applied(ledger.time, entry.index, command);
         }
-        self.declared.applied(ledger, &self.state, &proposal, &applied, first);
-        self.sources.applied_full(ledger, &self.state, (&proposal.command, added), &applied, first);
-        self.news.extend(applied.trace);
+        self.declared.check_entry(ledger, &self.state, proposal, &applied, first);
+        self.sources.check_entry(ledger, &self.state, command, &applied, first);
+        self.news.extend(applied.events.into_iter().filter_map(|event| event.try_into().ok()));
     }
 
     /// Both APIs have the same keys.
-    fn etcd_keys(
-        &mut self,
-        ledger: &mut Ledger,
-        (command, added): (&Command, Option<&AddedCommand>),
-        applied: &Applied,
-    ) {
-        let events = self.etcd.applied(ledger, &self.state, (command, added), applied);
-        if !matches!(command, Command::Put { .. } | Command::CompareAndSet { .. } | Command::Delete { .. }) {
+    fn etcd_keys(&mut self, ledger: &mut Ledger, command: &LogCommand, applied: &ApplyOutcome) {
+        let events = self.etcd.applied(ledger, &self.state, command, applied);
+        if !matches!(
+            command,
+            LogCommand::Put { .. } | LogCommand::CompareAndSet { .. } | LogCommand::Delete { .. }
+        ) {
             note_events(&mut self.keys, self.state.index(), events);
         }
         self.revision = self.etcd.revision();
     }
 
     /// Tracks and checks sessions.
-    fn session(
-        &mut self,
-        ledger: &mut Ledger,
-        index: Index,
-        proposal: &Proposal,
-        digest: Option<u64>,
-        applied: &Applied,
-    ) {
+    fn session(&mut self, ledger: &mut Ledger, index: Index, proposal: &LogProposal, applied: &ApplyOutcome) {
         if let Some(id) = proposal.request {
             let session = id.session.0;
             let open = self.sessions.values_mut().find(|open| open.session == session);
             let expired = refusal(&applied.reply)
                 .is_some_and(|refusal| refusal.code == i32::from(pb::RefusalCode::SessionExpired));
             let kept = open.as_ref().map(|open| open.lowest);
-            ledger.hold(Rule::SessionKept, !expired || kept.is_none_or(|lowest| id.sequence < lowest), || {
+            ledger.check(Invariant::SessionKept, !expired || kept.is_none_or(|lowest| id.sequence < lowest), || {
                 format!("request {session}/{} at {index} is refused as expired; the session is open from {kept:?} on", id.sequence)
             });
-            ledger.hold(Rule::SessionOver, expired || kept.is_some(), || {
+            ledger.check(Invariant::SessionOver, expired || kept.is_some(), || {
                 format!(
                     "request {session}/{} at {index} is answered {:?}; the session is over",
                     id.sequence, applied.reply.body
@@ -379,14 +363,14 @@ impl Reference {
                 && !open.kept.contains_key(&id.sequence)
             {
                 open.keep_from(id.lowest_open.min(id.sequence));
-                let tail = message!(v2::KeptReplyTail { request_digest: digest });
+                let tail = message!(v2::KeptReplyTail { request_digest: proposal.digest });
                 open.keep(id.sequence, applied.reply.encoded_len() + tail.encoded_len());
 
                 // Few clients ask again for an old answer, so its loss would hardly ever show.
                 if let Some(&sequence) = open.kept.keys().next()
                     && self.state.session_lease(id.session).is_some()
                 {
-                    ledger.hold(Rule::SessionKept, self.state.has_answered(&RequestId { sequence, ..id }), || {
+                    ledger.check(Invariant::SessionKept, self.state.has_answered(&RequestId { sequence, ..id }), || {
                         format!("after entry {index}, the answer to the open request {session}/{sequence} is gone")
                     });
                 }
@@ -399,7 +383,7 @@ impl Reference {
             self.sessions.insert(lease, open);
         }
         for key in &applied.touched {
-            if let RecordKey::Lease(lease) = key
+            if let RecordId::Lease(lease) = key
                 && self.state.lease(*lease).is_none()
             {
                 self.sessions.remove(lease);
@@ -408,30 +392,22 @@ impl Reference {
     }
 
     /// What a leader proposes by itself may come too late to change anything, but not for ever.
-    fn useful(
-        &mut self,
-        ledger: &mut Ledger,
-        entry: &Entry,
-        command: &Command,
-        applied: &Applied,
-        has_touched: bool,
-    ) {
+    fn useful(&mut self, ledger: &mut Ledger, entry: &Entry, command: &LogCommand, applied: &ApplyOutcome) {
         // Any entry places what is due, and so overtakes each `Place` for a backoff that is shorter than a commit.
         let is_placed = |key| self.state.task(key).is_some_and(|task| task.epoch == entry.index.0);
-        if applied.touched.iter().any(|key| matches!(key, RecordKey::Task(key) if is_placed(key))) {
+        if applied.touched.iter().any(|key| matches!(key, RecordId::Task(key) if is_placed(key))) {
             self.idle.remove(&("place", 0));
         }
 
-        let Some(errand) = errand(command) else { return };
-        // The reports of all executors may be overtaken by one entry.
-        let of = if let Command::ReportAttempts { executor, .. } = command { executor.0 } else { 0 };
-        let (term, in_vain) = self.idle.entry((errand, of)).or_default();
+        let Some(work) = leader_work(command) else { return };
+        let has_touched = !applied.touched.is_empty();
+        let (term, in_vain) = self.idle.entry(work).or_default();
         if *term != entry.term || has_touched {
             *term = entry.term;
             *in_vain = 0;
         }
         *in_vain += u32::from(!has_touched);
-        ledger.hold(Rule::Useful, *in_vain <= IN_VAIN, || {
+        ledger.check(Invariant::Useful, *in_vain <= IN_VAIN, || {
             format!(
                 "entry {}, {command:?}, changes nothing, and neither did the {in_vain} before it of this kind in term {term}",
                 entry.index
@@ -440,7 +416,7 @@ impl Reference {
     }
 
     /// Whether the entry is applied, rather than being a repeated request or one of an expired session.
-    pub(super) fn is_asked_anew(&self, proposal: &Proposal, reply: &pb::ClientReply) -> bool {
+    pub(super) fn is_asked_anew(&self, proposal: &LogProposal, reply: &pb::ClientReply) -> bool {
         let expired =
             refusal(reply).is_some_and(|refusal| refusal.code == i32::from(pb::RefusalCode::SessionExpired));
         let known = |id: RequestId| self.requests.contains_key(&(id.session.0, id.sequence));
@@ -452,7 +428,7 @@ impl Reference {
         &mut self,
         ledger: &mut Ledger,
         index: Index,
-        proposal: &Proposal,
+        proposal: &LogProposal,
         reply: &pb::ClientReply,
     ) -> bool {
         let Some(id) = proposal.request else { return refusal(reply).is_none() };
@@ -466,7 +442,7 @@ impl Reference {
         if let Some(before) = self.requests.get(&key) {
             let is_refused_reuse = self.reused_ids.contains(&key)
                 && refusal(reply).is_some_and(|it| it.code() == pb::RefusalCode::Invalid);
-            ledger.hold(Rule::AppliedOnce, is_refused_reuse || before.reply.body == reply.body, || {
+            ledger.check(Invariant::AppliedOnce, is_refused_reuse || before.reply.body == reply.body, || {
                 format!(
                     "request {}/{} at {index} is answered {reply:?}; at {} it was answered {:?}",
                     key.0, key.1, before.index, before.reply
@@ -519,16 +495,16 @@ impl Reference {
         self.revision
     }
 
-    fn key(&mut self, ledger: &mut Ledger, index: Index, proposal: &Proposal, reply: &pb::ClientReply) {
+    fn key(&mut self, ledger: &mut Ledger, index: Index, proposal: &LogProposal, reply: &pb::ClientReply) {
         let (key, change, fits) = match (&proposal.command, &reply.body) {
-            (Command::Put { key, value }, Some(Body::Put(put))) => {
+            (LogCommand::Put { key, value }, Some(Body::Put(put))) => {
                 (key, Some(Some((value.clone(), put.revision))), true)
             }
-            (Command::Delete { key }, Some(Body::Delete(delete))) => {
+            (LogCommand::Delete { key }, Some(Body::Delete(delete))) => {
                 let there = self.key_at(key, index).is_some();
                 (key, there.then_some(None), delete.deleted == there)
             }
-            (Command::CompareAndSet { key, expected, value }, Some(Body::CompareAndSet(set))) => {
+            (LogCommand::CompareAndSet { key, expected, value }, Some(Body::CompareAndSet(set))) => {
                 let now = self.key_at(key, index);
                 let matches = match expected {
                     Expected::Absent => now.is_none(),
@@ -542,7 +518,7 @@ impl Reference {
             }
             _ => return,
         };
-        ledger.hold(Rule::AnswerValue, fits, || {
+        ledger.check(Invariant::AnswerValue, fits, || {
             format!(
                 "entry {index}, {:?}, is answered {:?}; the key held {:?}",
                 proposal.command,
@@ -553,13 +529,13 @@ impl Reference {
         if let Some(change) = change {
             let before = self.revision;
             let after = revision_of(reply).unwrap_or(0);
-            ledger.hold(Rule::RevisionGrows, after > before, || {
+            ledger.check(Invariant::RevisionGrows, after > before, || {
                 format!("entry {index}, {:?}, changes revision {before} to {after}", proposal.command)
             });
             self.revision = self.revision.max(after);
             self.keys.entry(key.clone()).or_default().push((index, change));
             let [.., one, other] = self.hashes[..] else { return };
-            ledger.hold(Rule::HashTells, one != other, || {
+            ledger.check(Invariant::HashTells, one != other, || {
                 format!("entry {index}, {:?}, leaves the state's hash at {one:x?}", proposal.command)
             });
         }
@@ -583,7 +559,7 @@ impl Reference {
         let index = node.state().index();
         let hash = node.state().hash();
         let known = self.hash_at(index);
-        ledger.hold(Rule::SameState, known == Some(hash), || {
+        ledger.check(Invariant::SameState, known == Some(hash), || {
             format!("node {} at {index} has state {hash:x?}; the committed log gives {known:x?}", master.id)
         });
     }

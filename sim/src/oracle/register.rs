@@ -1,7 +1,7 @@
 //! Checks the linearizability of each key by a search, as a second opinion. The committed log shows the result of operations without an
 //! answer.
 
-use super::{Ledger, Reference, Rule};
+use super::{Invariant, Ledger, Reference};
 use crate::oracle::linearizability::{Action, Operation, Verdict, check};
 use bytes::Bytes;
 use quorate_proto::v1::{
@@ -102,10 +102,10 @@ impl Register {
         }
         for (key, operations) in &keys {
             let verdict = check(operations, BUDGET);
-            ledger.hold(Rule::SearchEnds, verdict != Verdict::Unknown, || {
+            ledger.check(Invariant::SearchEnds, verdict != Verdict::Unknown, || {
                 format!("key {key:?} with {} operations: no verdict in {BUDGET} steps", operations.len())
             });
-            ledger.hold(Rule::Linearizable, !matches!(verdict, Verdict::Violation(_)), || {
+            ledger.check(Invariant::Linearizable, !matches!(verdict, Verdict::Violation(_)), || {
                 format!("key {key:?} with {} operations: {verdict:?}", operations.len())
             });
         }

@@ -1,11 +1,11 @@
 //! Checks that a failed task of a service keeps its place, from the tasks alone and without the records of reservations.
 
-use super::{Ledger, Rule};
+use super::{Invariant, Ledger};
 use pb::{JobState, JobType, TaskState};
 use quorate_core::{
-    command::Command,
+    command::LogCommand,
     level::{SAFEGUARDS_LEVEL, searched_placements},
-    state::{RecordKey, State},
+    state::{RecordId, State},
     types::{ExecutorId, TaskKey},
 };
 use quorate_proto::v1 as pb;
@@ -27,18 +27,24 @@ impl Backoffs {
         &mut self,
         ledger: &mut Ledger,
         state: &State,
-        command: &Command,
-        touched: &[RecordKey],
+        command: &LogCommand,
+        touched: &[RecordId],
     ) {
         self.0.retain(|key, failed| keeps_its_place(state, key, failed).unwrap_or(false));
 
-        let places = matches!(command, Command::Place)
-            || (!touched.is_empty() && matches!(command, Command::ReportAttempts { .. }));
-        let released = touched.iter().filter(|key| matches!(key, RecordKey::Reservation(_))).count();
+        let is_report = matches!(
+            command,
+            LogCommand::ReportAttempts { .. }
+                | LogCommand::KnowExecutor { .. }
+                | LogCommand::ReportImages { .. }
+        );
+        let places = matches!(command, LogCommand::Place)
+            || (is_report && touched.iter().any(RecordId::predates_level_10));
+        let released = touched.iter().filter(|key| matches!(key, RecordId::Reservation(_))).count();
         for (key, failed) in
             self.0.iter().filter(|_| places && released < searched_placements(state.feature_level()))
         {
-            ledger.hold(Rule::PlaceKept, state.time().0 < failed.not_before_ms, || {
+            ledger.check(Invariant::PlaceKept, state.time().0 < failed.not_before_ms, || {
                 format!(
                     "entry {}: the backoff of task {key} is over, and it has lost its place",
                     state.index()

@@ -1,11 +1,11 @@
 //! Checks that the records of tasks follow the reports of executors, and passes on what these claim about processes.
 
-use super::{Ledger, Rule};
+use super::{Invariant, Ledger};
 use pb::{AttemptEnd, AttemptPhase, JobState, JobType, TaskState};
 use quorate_core::{
-    command::Command,
+    command::LogCommand,
     limits::EXECUTOR_UNABLE,
-    state::{RecordKey, State, StopCause},
+    state::{RecordId, State, StopCause},
     types::{AttemptId, Epoch, Index, JobId, TaskKey},
 };
 use quorate_proto::v1 as pb;
@@ -16,17 +16,17 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) fn check(
     ledger: &mut Ledger,
     state: &State,
-    command: &Command,
-    touched: &[RecordKey],
+    command: &LogCommand,
+    touched: &[RecordId],
     before: &BTreeMap<TaskKey, pb::Task>,
     overdue: &mut BTreeSet<TaskKey>,
 ) -> Vec<Claim> {
-    let reports = if let Command::ReportAttempts { reports, .. } = command { &reports[..] } else { &[] };
+    let reports = if let LogCommand::ReportAttempts { reports, .. } = command { &reports[..] } else { &[] };
     let index = state.index();
     let mut claims = Vec::new();
 
     for key in touched {
-        let RecordKey::Task(key) = key else { continue };
+        let RecordId::Task(key) = key else { continue };
         let was_overdue = overdue.remove(key);
         if state.task_facts(key).stop == Some(StopCause::TimeLimit) {
             overdue.insert(key.clone());
@@ -37,7 +37,7 @@ pub(super) fn check(
         let says = || format!("entry {index}, with {reports:?}, makes {new:?} of {old:?}");
 
         if new.state() == TaskState::Online && old.state() != TaskState::Online {
-            ledger.hold(Rule::ResultTrue, new.online_since_ms == state.time().0.max(1), says);
+            ledger.check(Invariant::ResultTrue, new.online_since_ms == state.time().0.max(1), says);
             claims.push(Claim::Online(index, attempt()));
         }
 
@@ -46,7 +46,7 @@ pub(super) fn check(
         let ended = reports.iter().filter(|it| old.executor != 0 && it.phase() == AttemptPhase::Ended);
         let report = ended.into_iter().find(|it| it.attempt.as_ref().is_some_and(is_own));
 
-        ledger.hold(Rule::ResultTrue, follows(state, key, report, (old, new), was_overdue), says);
+        ledger.check(Invariant::ResultTrue, follows(state, key, report, (old, new), was_overdue), says);
         claims.extend(report.map(|report| Claim::Ended(index, attempt(), report.end(), report.code)));
     }
     claims

@@ -1,7 +1,7 @@
 //! Checks what a leader does for slow followers: it keeps the entries that they lack, does not replace a snapshot that it is
 //! sending too soon, and limits the rate at which it sends it.
 
-use super::{Ledger, Rule};
+use super::{Invariant, Ledger};
 use crate::{machines::master::Master, plan::LogPlan};
 use core::time::Duration;
 use quorate_core::{
@@ -142,12 +142,16 @@ impl RetainedLog {
         let (since, bytes) = *told.sent.get_or_insert((now, 0));
         let elapsed = now.since(since);
         let most = u128::from(log.snapshot_rate) * elapsed.as_nanos() / 1_000_000_000;
-        ledger.hold(Rule::SnapshotThrottled, log.snapshot_rate == 0 || u128::from(bytes) <= most + 1, || {
-            format!(
-                "leader {} has sent {bytes} bytes of snapshots in {elapsed:?}; {most} is the most",
-                master.id
-            )
-        });
+        ledger.check(
+            Invariant::SnapshotThrottled,
+            log.snapshot_rate == 0 || u128::from(bytes) <= most + 1,
+            || {
+                format!(
+                    "leader {} has sent {bytes} bytes of snapshots in {elapsed:?}; {most} is the most",
+                    master.id
+                )
+            },
+        );
     }
 
     /// Checks a node that saves a snapshot.
@@ -166,7 +170,7 @@ impl RetainedLog {
         let other = told.damaged.is_some() || told.unreadable || level || before.alarms + after.alarms > 0;
         let room = before.was_within(node.raft(), log.held_bytes);
         let in_the_way = before.sends_older && after.sends_older && room && !other;
-        ledger.hold(Rule::SnapshotNotOvertaken, !in_the_way, || {
+        ledger.check(Invariant::SnapshotNotOvertaken, !in_the_way, || {
             format!("leader {} takes a snapshot while it sends one that is not the newest", master.id)
         });
     }
@@ -191,7 +195,7 @@ impl RetainedLog {
         let room = before.was_within(node.raft(), log.held_bytes);
         let alarmed = before.alarms + after.alarms > 0;
         let lacked = index > had.max(has) && room && !level && !alarmed;
-        ledger.hold(Rule::LogHeld, !lacked, || {
+        ledger.check(Invariant::LogHeld, !lacked, || {
             format!(
                 "leader {} cuts its log up to {index}; a follower that answers has it up to {has}, and its {} bytes are \
                  within the bound",

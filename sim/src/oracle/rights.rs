@@ -3,10 +3,11 @@
 pub use super::reading::is_denial;
 
 use super::keys::{Keys, within};
+use crate::common::v1_form;
 use bytes::Bytes;
 use pb::{change_users_request::Change, client_request::Body as Ask, keys_request::Call};
 use quorate_core::{
-    command::{AddedCommand, Command},
+    command::LogCommand,
     level::V2_LEVEL,
     state::{ROOT, State},
     types::{Index, SessionId},
@@ -151,20 +152,21 @@ impl Needs<'_> {
         })
     }
 
-    pub(super) fn of_command(&self, command: &Command) -> Option<Vec<Need>> {
+    pub(super) fn of_command(&self, command: &LogCommand) -> Option<Vec<Need>> {
         self.of_request(&match command.clone() {
-            Command::OpenSession { .. } | Command::CloseSession { .. } => {
+            LogCommand::OpenSession { .. } | LogCommand::CloseSession { .. } => {
                 pb::OpenSessionRequest::default().into()
             }
-            Command::Put { key, .. } => pb::PutRequest { key, ..Default::default() }.into(),
-            Command::Delete { key } => pb::DeleteRequest { key, ..Default::default() }.into(),
-            Command::CompareAndSet { key, .. } => {
+            LogCommand::Put { key, .. } => pb::PutRequest { key, ..Default::default() }.into(),
+            LogCommand::Delete { key } => pb::DeleteRequest { key, ..Default::default() }.into(),
+            LogCommand::CompareAndSet { key, .. } => {
                 pb::CompareAndSetRequest { key, ..Default::default() }.into()
             }
-            Command::SubmitJob { id, .. } => {
+            LogCommand::SubmitJob { id, .. } => {
                 pb::SubmitJobRequest { id: id?.to_string(), ..Default::default() }.into()
             }
-            Command::Keys { request, .. } => (*request).into(),
+            LogCommand::Keys { request, .. } => (*request).into(),
+            LogCommand::PutBatch { batch } => v1_form::of_puts(&batch.puts).into(),
             _ => return None,
         })
     }
@@ -239,9 +241,9 @@ impl Rights {
     }
 
     /// A token that was logged out never counts again. Below feature level 10, that takes the end of all tokens of its user.
-    pub(super) fn follow_logouts(&mut self, state: &State, accepted: Option<&AddedCommand>) {
+    pub(super) fn follow_logouts(&mut self, state: &State, accepted: Option<&LogCommand>) {
         let index = state.index();
-        if let Some(AddedCommand::EndLogin(request)) = accepted {
+        if let Some(LogCommand::EndLogin { request }) = accepted {
             self.from(index).logged_out.insert(request.user.clone());
         }
 

@@ -1,14 +1,14 @@
 //! Follows the states of segments in the committed log.
 
-use super::{Ledger, Rule, reading::record};
+use super::{Invariant, Ledger, reading::record};
 use crate::common::fixtures::SEGMENT_BYTES;
 use quorate_core::{
-    command::{AddedCommand, Command},
-    state::{Applied, RecordKey, State},
+    command::LogCommand,
+    state::{ApplyOutcome, RecordId, State},
     types::SegmentId,
 };
 use quorate_proto::v1::{self as pb, SegmentState, client_reply::Body, client_request::Body as Ask};
-use quorate_proto::v2::added_request::Body as Added;
+use quorate_proto::v2::added_request::Body as AskV2;
 use std::collections::BTreeMap;
 
 /// The segments as of the last entry.
@@ -37,10 +37,10 @@ impl Segments {
         &mut self,
         ledger: &mut Ledger,
         state: &State,
-        (command, added): (&Command, Option<&AddedCommand>),
-        applied: &Applied,
+        command: &LogCommand,
+        applied: &ApplyOutcome,
     ) {
-        if let Command::Catalog { request, .. } = command
+        if let LogCommand::Catalog { request, .. } = command
             && let (Some(Ask::ReportStatistics(ask)), Some(Body::ReportStatistics(reply))) =
                 (&request.body, &applied.reply.body)
         {
@@ -52,37 +52,43 @@ impl Segments {
                 .filter(|it| it.recently_modified && 4 * it.memory_bytes > 3 * SEGMENT_BYTES);
             let due: Vec<u64> =
                 large.map(|it| it.segment).filter(|id| self.records.get(id).is_some_and(grows)).collect();
-            ledger.hold(Rule::StatisticsSeal, reply.sealed == due, || {
+            ledger.check(Invariant::StatisticsSeal, reply.sealed == due, || {
                 format!("{ask:?} must seal {due:?}: {reply:?}")
             });
         }
-        if let Command::Catalog { request, .. } = command {
-            match (&request.body, &applied.reply.body) {
-                (Some(Ask::ReportRows(report)), Some(Body::ReportRows(_))) => {
-                    self.count(ledger, state, report);
+        match (command, &applied.reply.body) {
+            (LogCommand::Catalog { request, .. }, Some(answer)) => match (&request.body, answer) {
+                (Some(Ask::ReportRows(report)), Body::ReportRows(_)) => {
+                    self.count(ledger, state, report.collection, &report.segments);
                 }
-                (Some(Ask::AssignSegments(ask)), Some(Body::AssignSegments(reply))) => {
+                (Some(Ask::AssignSegments(ask)), Body::AssignSegments(reply)) => {
                     check_rooms(ledger, state, ask, reply);
                 }
                 _ => {}
+            },
+            (LogCommand::CatalogV2 { request, .. }, Some(Body::ReportRows(_)))
+                if let Some(AskV2::ReportChannel(report)) = &request.body =>
+            {
+                self.count(ledger, state, report.ownership.unwrap_or_default().collection, &report.segments);
             }
+            _ => {}
         }
 
         for key in &applied.touched {
-            let RecordKey::Segment(id) = key else { continue };
+            let RecordId::Segment(id) = key else { continue };
             let old = self.records.remove(&id.0);
             let Some(new) = record::<pb::Segment>(state, key) else {
                 let rows = self.reported.remove(&id.0).unwrap_or(0);
                 let may_go = rows == 0
-                    || is_ended_by(added, id.0)
+                    || is_ended_by(command, id.0)
                     || old.as_ref().is_none_or(|old| is_dropped(state, old));
-                ledger.hold(Rule::RowsKept, may_go, || {
+                ledger.check(Invariant::RowsKept, may_go, || {
                     format!("entry {} deletes {old:?} with {rows} rows", state.index())
                 });
                 continue;
             };
-            ledger.hold(
-                Rule::SegmentOrder,
+            ledger.check(
+                Invariant::SegmentOrder,
                 old.as_ref().is_none_or(|old| old.state() <= new.state()),
                 || format!("entry {} makes {new:?} of {old:?}", state.index()),
             );
@@ -91,10 +97,10 @@ impl Segments {
     }
 
     /// Checks that the unflushed segments of an accepted report have the rows that it names.
-    fn count(&mut self, ledger: &mut Ledger, state: &State, report: &pb::ReportRowsRequest) {
-        for pb::SegmentRows { segment: id, rows } in &report.segments {
+    fn count(&mut self, ledger: &mut Ledger, state: &State, collection: u64, reported: &[pb::SegmentRows]) {
+        for pb::SegmentRows { segment: id, rows } in reported {
             let is_open =
-                |it: &pb::Segment| it.state() != SegmentState::Flushed && it.collection == report.collection;
+                |it: &pb::Segment| it.state() != SegmentState::Flushed && it.collection == collection;
             if !self.records.get(id).is_some_and(is_open) {
                 continue;
             }
@@ -102,7 +108,7 @@ impl Segments {
             let most = self.reported.entry(*id).or_default();
             *most = (*most).max(*rows);
             let stored = segment(state, *id).map_or(0, |it| it.rows);
-            ledger.hold(Rule::RowsKept, stored == *most, || {
+            ledger.check(Invariant::RowsKept, stored == *most, || {
                 format!("segment {id} has {stored} rows; its writer has read {most}")
             });
         }
@@ -110,16 +116,16 @@ impl Segments {
 }
 
 fn segment(state: &State, id: u64) -> Option<pb::Segment> {
-    record(state, &RecordKey::Segment(SegmentId(id)))
+    record(state, &RecordId::Segment(SegmentId(id)))
 }
 
 /// Whether a command deletes or replaces a segment.
-fn is_ended_by(command: Option<&AddedCommand>, id: u64) -> bool {
-    let Some(AddedCommand::Catalog { request, .. }) = command else { return false };
+fn is_ended_by(command: &LogCommand, id: u64) -> bool {
+    let LogCommand::CatalogV2 { request, .. } = command else { return false };
 
     match &request.body {
-        Some(Added::DeleteSegment(ask)) => ask.id == id,
-        Some(Added::ReplaceSegments(ask)) => ask.segments.contains(&id),
+        Some(AskV2::DeleteSegment(ask)) => ask.id == id,
+        Some(AskV2::ReplaceSegments(ask)) => ask.segments.contains(&id),
         _ => false,
     }
 }
@@ -145,6 +151,7 @@ fn check_rooms(
         let fits = given.rooms.iter().all(|room| segment(state, room.segment).is_some_and(is_own));
 
         let rows: u64 = given.rooms.iter().map(|room| room.rows).sum();
-        ledger.hold(Rule::RowsKept, fits && rows == demand.rows, || format!("{demand:?} gets {given:?}"));
+        ledger
+            .check(Invariant::RowsKept, fits && rows == demand.rows, || format!("{demand:?} gets {given:?}"));
     }
 }

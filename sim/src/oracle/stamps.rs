@@ -1,6 +1,6 @@
 //! The timestamps that leaders have put into the entries of the committed log.
 
-use quorate_core::{command::Command, types::Index};
+use quorate_core::{command::LogCommand, types::Index};
 use std::collections::BTreeMap;
 
 /// The timestamps in the entries that have taken effect.
@@ -12,8 +12,8 @@ pub struct Stamps {
 }
 
 impl Stamps {
-    pub(super) fn applied(&mut self, time: u64, index: Index, command: &Command) {
-        if let Command::Catalog { at, .. } = command {
+    pub(super) fn applied(&mut self, time: u64, index: Index, command: &LogCommand) {
+        if let LogCommand::Catalog { at, .. } | LogCommand::CatalogV2 { at, .. } = command {
             self.by_index.insert(index, at.0);
             self.highest.insert(time, newest_before(&self.highest, u64::MAX).max(at.0));
         }

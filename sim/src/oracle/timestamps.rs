@@ -2,7 +2,7 @@
 
 pub use super::stamps::Stamps;
 
-use super::{Ledger, Reference, Rule, stamps::newest_before};
+use super::{Invariant, Ledger, Reference, stamps::newest_before};
 use quorate_core::{
     limits::TIMESTAMP_WINDOW_MS,
     state::State,
@@ -46,7 +46,7 @@ impl Timestamps {
 
         let given = newest_before(&self.above, call);
         let committed = newest_before(&reference.stamps.highest, call);
-        ledger.hold(Rule::TimestampOrder, own >= given.max(committed), || {
+        ledger.check(Invariant::TimestampOrder, own >= given.max(committed), || {
             format!(
                 "{reply:?} is at {own}; before it was asked for, {given} was given, and {committed} committed"
             )
@@ -69,15 +69,15 @@ impl Timestamps {
         }
         let end = first + u64::from(count);
         let other = self.blocks.range(..end).next_back().filter(|(_, other)| **other > first);
-        ledger.hold(Rule::TimestampOnce, other.is_none() && count > 0, || {
+        ledger.check(Invariant::TimestampOnce, other.is_none() && count > 0, || {
             format!("{first} to {end} are given, and {other:?} were given before")
         });
         let bound = state.timestamp_bound().0;
-        ledger.hold(Rule::TimestampBound, end <= bound, || {
+        ledger.check(Invariant::TimestampBound, end <= bound, || {
             format!("{first} to {end} are given, and the bound is {bound}")
         });
         let before = newest_before(&self.above, call);
-        ledger.hold(Rule::TimestampOrder, first >= before, || {
+        ledger.check(Invariant::TimestampOrder, first >= before, || {
             format!("{first} is given; when it was asked for, all below {before} had been given")
         });
         self.blocks.insert(first, end);
@@ -89,16 +89,20 @@ impl Timestamps {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorate_core::command::Command;
-    use quorate_core::{command::Proposal, level::TIMESTAMPS_LEVEL, state::ApplyContext, types::ClusterTime};
+    use quorate_core::{
+        command::{LogCommand, LogProposal},
+        level::TIMESTAMPS_LEVEL,
+        state::ApplyContext,
+        types::ClusterTime,
+    };
 
-    fn violated(answers: &[(u64, u64, u64, u32)]) -> Option<Rule> {
+    fn violated(answers: &[(u64, u64, u64, u32)]) -> Option<Invariant> {
         let (mut ledger, mut given) = (Ledger::default(), Timestamps::default());
         let mut state = State::default();
-        let level = Command::SetLevel { level: TIMESTAMPS_LEVEL };
-        for (index, command) in [(1, level), (2, Command::RaiseTimestampBound { until_ms: 1 })] {
-            let proposal = Proposal { time: ClusterTime(0), wall_ms: 0, request: None, command };
-            state.apply(&ApplyContext { index: Index(index) }, proposal);
+        let level = LogCommand::SetLevel { level: TIMESTAMPS_LEVEL };
+        for (index, command) in [(1, level), (2, LogCommand::RaiseTimestampBound { until_ms: 1 })] {
+            let proposal = LogProposal::new(ClusterTime(0), 0, command);
+            state.apply_proposal(&ApplyContext { index: Index(index) }, proposal);
         }
         for &(call, time, first, count) in answers {
             ledger.time = time;
@@ -109,17 +113,17 @@ mod tests {
                 &Body::AllocateTimestamps(pb::AllocateTimestampsReply { first, count }),
             );
         }
-        ledger.violation.map(|violation| violation.rule)
+        ledger.first_violation().map(|violation| violation.rule)
     }
 
     #[test]
     fn blocks_that_overlap_and_blocks_below_older_answers_are_noticed() {
         assert_eq!(violated(&[(1, 2, 10, 5), (3, 4, 15, 1)]), None);
-        assert_eq!(violated(&[(1, 2, 10, 5), (3, 4, 14, 1)]), Some(Rule::TimestampOnce));
-        assert_eq!(violated(&[(1, 2, 14, 1), (3, 4, 10, 5)]), Some(Rule::TimestampOnce));
-        assert_eq!(violated(&[(1, 2, 20, 1), (3, 4, 10, 5)]), Some(Rule::TimestampOrder));
+        assert_eq!(violated(&[(1, 2, 10, 5), (3, 4, 14, 1)]), Some(Invariant::TimestampOnce));
+        assert_eq!(violated(&[(1, 2, 14, 1), (3, 4, 10, 5)]), Some(Invariant::TimestampOnce));
+        assert_eq!(violated(&[(1, 2, 20, 1), (3, 4, 10, 5)]), Some(Invariant::TimestampOrder));
         // They were asked for at the same time.
         assert_eq!(violated(&[(1, 3, 20, 1), (2, 4, 10, 5)]), None);
-        assert_eq!(violated(&[(1, 2, 1 << 18, 1)]), Some(Rule::TimestampBound));
+        assert_eq!(violated(&[(1, 2, 1 << 18, 1)]), Some(Invariant::TimestampBound));
     }
 }

@@ -1,6 +1,6 @@
 //! A transaction of etcd's API has no request id. Its client may send it again only if a master has said that it reached no log.
 
-use super::{AddedRule, Ledger};
+use super::{Invariant, Ledger};
 use quorate_proto::{
     v1::{KeysRequest, keys_request::Call},
     wire::Wire as _,
@@ -24,7 +24,7 @@ impl Unrepeated {
         let Some(open) = self.0.get_mut(&request.encode_to_vec()) else { return };
 
         *open -= 1;
-        ledger.hold_added(AddedRule::UnproposedTrue, *open >= 0, || {
+        ledger.check(Invariant::UnproposedTrue, *open >= 0, || {
             format!("{request:?} is committed more often than it was sent without being called unproposed")
         });
     }

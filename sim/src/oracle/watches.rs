@@ -3,7 +3,7 @@
 //! Each master has the [`Watches`] that its driver would have. They only read its state, so they have no effect on the run.
 
 use super::{
-    Ledger, Reference, Rule,
+    Invariant, Ledger, Reference,
     keys::{Bounds, Keys, revision_of, within},
     reading::short,
 };
@@ -102,7 +102,7 @@ impl Watchers {
             }
             for watch in client.watches.values().filter(|it| client.idle && it.compacted.is_some()) {
                 let lost = watch.due(keys, bounds.revision).next();
-                ledger.hold(Rule::WatchReliable, lost.is_none(), || {
+                ledger.check(Invariant::WatchReliable, lost.is_none(), || {
                     format!("{:?} waits, and lacks {}", watch.request, short(&lost))
                 });
             }
@@ -170,7 +170,7 @@ impl Client {
         let Polled::Response(mut response) = polled else { return };
         let (id, revision) = (response.watch_id, response.header.unwrap_or_default().revision);
         if let Some(earlier) = self.fragments.take() {
-            ledger.hold(Rule::WatchAtomic, earlier.watch_id == id, || {
+            ledger.check(Invariant::WatchAtomic, earlier.watch_id == id, || {
                 format!("watch {id} comes between the fragments of another")
             });
             response.events.splice(..0, earlier.events);
@@ -181,8 +181,8 @@ impl Client {
         if response.canceled {
             let Some(Watch { request, .. }) = self.watches.remove(&id) else { return };
             let oldest = bounds.compacted.max(bounds.unrecorded + 1);
-            ledger.hold(
-                Rule::WatchResumable,
+            ledger.check(
+                Invariant::WatchResumable,
                 (request.start_revision + 1..=oldest).contains(&response.compact_revision),
                 || {
                     format!(
@@ -202,13 +202,13 @@ impl Client {
                 None => {
                     let holds = revision + 1 >= watch.request.start_revision
                         && watch.due(keys, revision).next().is_none();
-                    ledger.hold(Rule::WatchBookmarkable, holds, || {
+                    ledger.check(Invariant::WatchBookmarkable, holds, || {
                         format!("{:?} is told that it has come to {revision}", watch.request)
                     });
                     revision
                 }
                 Some(last) => {
-                    ledger.hold(Rule::RightNeeded, may(&watch.request), || {
+                    ledger.check(Invariant::RightNeeded, may(&watch.request), || {
                         format!("{:?} gets events", watch.request)
                     });
                     watch.check(ledger, keys, &response.events, revision_of(last));
@@ -238,26 +238,29 @@ impl Watch {
     fn check(&self, ledger: &mut Ledger, keys: &Keys, got: &[Event], last: i64) {
         let due: Vec<_> = self.due(keys, last).collect();
         let mut hold = |rule, holds| {
-            ledger.hold(rule, holds, || {
+            ledger.check(rule, holds, || {
                 format!("{:?} gets {}; due is {}", self.request, short(&got), short(&due))
             })
         };
         let name = |event: &Event| event.kv.clone().map(|it| (it.mod_revision, it.key));
         let pairs = || got.iter().zip(&due);
-        hold(Rule::WatchFilter, got.iter().all(|it| self.wants(it)));
-        hold(Rule::WatchOrdered, got.is_sorted_by_key(revision_of));
+        hold(Invariant::WatchFilter, got.iter().all(|it| self.wants(it)));
+        hold(Invariant::WatchOrdered, got.is_sorted_by_key(revision_of));
         hold(
-            Rule::WatchUnique,
+            Invariant::WatchUnique,
             got.len() <= due.len() && got.iter().all(|it| revision_of(it) >= self.request.start_revision),
         );
-        hold(Rule::WatchReliable, pairs().all(|(got, due)| name(got) == name(due)));
-        hold(Rule::WatchAtomic, got.len() == due.len());
-        hold(Rule::WatchIsCreate, pairs().all(|(got, due)| (got.r#type, &got.kv) == (due.r#type, &due.kv)));
+        hold(Invariant::WatchReliable, pairs().all(|(got, due)| name(got) == name(due)));
+        hold(Invariant::WatchAtomic, got.len() == due.len());
+        hold(
+            Invariant::WatchIsCreate,
+            pairs().all(|(got, due)| (got.r#type, &got.kv) == (due.r#type, &due.kv)),
+        );
         let has_previous = |event: &Event| self.request.prev_kv && self.compacted < Some(revision_of(event));
         let is_freed =
             |event: &Event| event.prev_kv.is_none() && revision_of(event) <= keys.model.defragmented;
         hold(
-            Rule::WatchPrevKv,
+            Invariant::WatchPrevKv,
             pairs()
                 .filter(|(got, _)| !is_freed(got))
                 .all(|(got, due)| got.prev_kv.as_ref() == due.prev_kv.as_ref().filter(|_| has_previous(due))),
@@ -293,7 +296,7 @@ impl Subscription {
         let bounds = keys.bounds_at(Index(u64::MAX));
         let oldest = bounds.compacted.max(bounds.unrecorded + 1);
 
-        ledger.hold(Rule::WatchResumable, self.0.request.start_revision < oldest, || {
+        ledger.check(Invariant::WatchResumable, self.0.request.start_revision < oldest, || {
             format!("{:?} ends as compacted; the history begins with {oldest}", self.0.request)
         });
     }

@@ -8,13 +8,13 @@ mod action;
 mod damageable;
 mod fault;
 pub(crate) mod founders;
-mod full;
 mod generate;
 mod kinds;
 mod links;
 mod log;
 mod operation;
 pub mod places;
+mod run_plan;
 mod settings;
 mod steps;
 #[cfg(test)]
@@ -26,7 +26,6 @@ pub(crate) use action::{
 };
 pub use damageable::Damageable;
 pub use fault::{Fault, FaultKind, MessageKind, Way};
-pub use full::FullPlan;
 pub use generate::{GENERATOR, Limits, generate, generate_with_services};
 pub use links::{Link, Topology, between, both_ways, others, to_masters};
 pub use log::LogPlan;
@@ -34,6 +33,9 @@ pub use operation::{
     Behaviour, Expectation, InvalidRequest, JobPlan, Look, MemberAction, MemberStep, Operation,
     PlannedOperation, SeldomPlan,
 };
+pub use run_plan::RunPlan;
+/// The former name of [`RunPlan`].
+pub use run_plan::RunPlan as FullPlan;
 pub(crate) use settings::Settings;
 pub use steps::{ElectionStep, EtcdStep, JobStep, MigrationStep, ServiceStep, Step, UserStep};
 pub use validate::PlanError;
@@ -45,7 +47,7 @@ use quorate_core::{
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// The plan of a whole run, stored as JSON. [`FullPlan`] adds what came after its release.
+/// The plan of a whole run, stored as JSON. [`RunPlan`] adds what came after its release.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Plan {

@@ -1,5 +1,5 @@
 use super::*;
-use quorate_core::command::Command;
+use quorate_core::command::LogCommand;
 use quorate_proto::v1 as pb;
 
 #[test]
@@ -229,7 +229,7 @@ fn taken(plan: &Plan) -> bool {
         specification: Some(job.specification()),
     };
     let request = pb::ClientRequest { body: Some(pb::client_request::Body::SubmitJob(submit)) };
-    Command::from_request(&request, &plan.executors.lease()).is_ok()
+    LogCommand::from_v1(&request, &plan.executors.lease()).is_ok()
 }
 
 #[test]
@@ -334,7 +334,7 @@ fn a_plan_of_the_first_generator_is_read_as_it_was() {
 fn a_change_of_what_seeds_mean_comes_with_a_new_number() {
     let mut hasher = siphasher::sip::SipHasher13::new();
     for seed in 0..50 {
-        let plan = serde_json::to_vec(&FullPlan::generate(seed, &Limits::default(), false))
+        let plan = serde_json::to_vec(&RunPlan::generate(seed, &Limits::default(), false))
             .expect("a plan is written");
         core::hash::Hasher::write(&mut hasher, &plan);
     }

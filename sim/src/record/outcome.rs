@@ -3,7 +3,7 @@
 use crate::{
     common::panics::panic_text,
     metrics::{latency::Samples, reached_marks::Hits},
-    oracle::{FullViolation, Rule, Violation},
+    oracle::{Invariant, InvariantViolation, Violation},
 };
 use std::{any::Any, collections::BTreeMap};
 
@@ -12,9 +12,10 @@ pub type Sink = Box<dyn FnMut(u64, &str) + Send>;
 
 /// The result of a run.
 #[derive(Clone, Debug, Default)]
-pub struct Outcome {
-    /// The violation, if there was one. For an added rule it names the closest released one: see [`FullOutcome`].
-    pub violation: Option<Violation>,
+#[non_exhaustive]
+pub struct RunOutcome {
+    /// The violation, if there was one.
+    pub violation: Option<InvariantViolation>,
     /// A hash over all events and outputs.
     pub hash: u64,
     /// The simulated time, in nanoseconds.
@@ -37,24 +38,66 @@ pub struct Outcome {
     pub marks: Hits,
 }
 
-/// An [`Outcome`] with what came after its release.
-#[derive(Clone, Debug, Default)]
-#[non_exhaustive]
-pub struct FullOutcome {
-    /// All that version 0.3.0 knows of a run.
-    pub released: Outcome,
-    /// The violation, under its own rule.
-    pub violation: Option<FullViolation>,
+/// The result of a run that panicked.
+pub(crate) fn crashed(panic: Box<dyn Any + Send>) -> RunOutcome {
+    let violation =
+        InvariantViolation { rule: Invariant::Panic, message: panic_text(panic), time: 0, step: 0 };
+    RunOutcome { violation: Some(violation), ..RunOutcome::default() }
 }
 
-impl From<Outcome> for FullOutcome {
-    fn from(released: Outcome) -> Self {
-        Self { violation: released.violation.clone().map(Into::into), released }
+/// The result of a run, whose violation names the closest released rule. New code uses [`RunOutcome`].
+#[derive(Clone, Debug, Default)]
+#[allow(missing_docs, reason = "`RunOutcome` documents the same fields")]
+pub struct Outcome {
+    pub violation: Option<Violation>,
+    pub hash: u64,
+    pub time: u64,
+    pub events: u64,
+    pub steps: u64,
+    pub machines: Vec<String>,
+    pub looked: BTreeMap<&'static str, u64>,
+    pub counts: BTreeMap<&'static str, u64>,
+    pub excused: Option<String>,
+    pub samples: Samples,
+    pub marks: Hits,
+}
+
+impl From<Outcome> for RunOutcome {
+    fn from(outcome: Outcome) -> Self {
+        let Outcome {
+            violation,
+            hash,
+            time,
+            events,
+            steps,
+            machines,
+            looked,
+            counts,
+            excused,
+            samples,
+            marks,
+        } = outcome;
+        let violation = violation.map(Into::into);
+        Self { violation, hash, time, events, steps, machines, looked, counts, excused, samples, marks }
     }
 }
 
-/// The result of a run that panicked.
-pub(crate) fn crashed(panic: Box<dyn Any + Send>) -> FullOutcome {
-    let violation = Violation { rule: Rule::Panic, message: panic_text(panic), time: 0, step: 0 };
-    Outcome { violation: Some(violation), ..Outcome::default() }.into()
+impl From<RunOutcome> for Outcome {
+    fn from(outcome: RunOutcome) -> Self {
+        let RunOutcome {
+            violation,
+            hash,
+            time,
+            events,
+            steps,
+            machines,
+            looked,
+            counts,
+            excused,
+            samples,
+            marks,
+        } = outcome;
+        let violation = violation.as_ref().map(InvariantViolation::narrow);
+        Self { violation, hash, time, events, steps, machines, looked, counts, excused, samples, marks }
+    }
 }

@@ -4,7 +4,7 @@ use super::{Band, ExecutorState, Fate, MasterState, Message, Operation, Recorded
 use crate::{
     common::{
         endpoint::Actor,
-        event::{Event, Events, FullEvent},
+        event::{Event, Events, WorldEvent},
         queue::{Queue, UNCAUSED},
     },
     machines::{executor::Executor, master::Master},
@@ -84,10 +84,10 @@ impl Recorder {
     }
 
     /// Like [`popped`](Self::popped), for any event.
-    pub(crate) fn popped_full(&mut self, time: u64, cause: u32, event: &FullEvent) {
+    pub(crate) fn popped_any(&mut self, time: u64, cause: u32, event: &WorldEvent) {
         match event {
-            FullEvent::Released(event) => self.popped(time, cause, event),
-            FullEvent::Step { .. } => self.turn_to(time, cause),
+            WorldEvent::Released(event) => self.popped(time, cause, event),
+            WorldEvent::Step { .. } => self.turn_to(time, cause),
         }
     }
 
@@ -225,11 +225,11 @@ impl Recorder {
     }
 
     /// Like [`finish`](Self::finish), with any events.
-    pub(crate) fn finish_full(&mut self, events: &mut Events) {
+    pub(crate) fn finish_queue(&mut self, events: &mut Events) {
         while let Some((time, cause, event)) = events.0.pop_caused() {
             match event {
-                FullEvent::Released(event) => self.left_over(time, cause, &event),
-                FullEvent::Step { .. } => {}
+                WorldEvent::Released(event) => self.left_over(time, cause, &event),
+                WorldEvent::Step { .. } => {}
             }
         }
     }

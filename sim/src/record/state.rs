@@ -2,7 +2,6 @@
 
 use crate::{
     machines::{executor::Executor, master::Master},
-    oracle::reading::brief,
     workloads::client::Client,
 };
 use quorate_core::{Node, agent::Agent, raft::Role};
@@ -121,6 +120,6 @@ impl Operation {
     #[must_use]
     pub fn of(client: &Client) -> Option<Self> {
         let busy = client.busy.as_ref()?;
-        Some(Self { from: busy.call, request: brief(&busy.request), ..Self::default() })
+        Some(Self { from: busy.call, request: client.view(busy).brief(), ..Self::default() })
     }
 }

@@ -1,7 +1,11 @@
-//! The released public paths of the modules that live in folders, such as `quorate_sim::run`.
+//! What earlier releases made public, and the simulator itself no longer uses.
 //!
-//! The crate root re-exports these names for other crates. Code in this crate imports from the folders
-//! instead.
+//! The modules here are adapters between released types and the open ones. The crate root re-exports the
+//! names below, which are the released paths of modules that live in folders, such as `quorate_sim::run`.
+
+pub(crate) mod oracles;
+pub(crate) mod rules;
+pub(crate) mod runs;
 
 pub use crate::{
     common::{arguments, queue, random as draw},

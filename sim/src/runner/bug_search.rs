@@ -9,7 +9,7 @@ use crate::{
         Seed, Trial,
         planted::{Bug, count_questions, plant},
     },
-    oracle::FullRule,
+    oracle::Invariant,
     plan::Limits,
     runner::run::Level,
 };
@@ -88,7 +88,7 @@ impl Search {
                 tried.push(seed);
 
                 let (result, rule) = run_with(bug, self.level, seed, &self.limits);
-                trial.add_full(result, rule);
+                trial.add_result(result, rule);
                 if rule.is_some() {
                     return trial;
                 }
@@ -127,27 +127,27 @@ impl Search {
 
     fn baseline(&self, seed: u64) -> &Baseline {
         self.baselines[(seed - self.first) as usize].get_or_init(|| {
-            let plan = self.level.full_plan(seed, &self.limits);
-            let (outcome, questions) = count_questions(|| self.level.run_full(&plan, true, None));
-            Baseline { is_clean: outcome.violation.is_none(), events: outcome.released.events, questions }
+            let plan = self.level.plan_of(seed, &self.limits);
+            let (outcome, questions) = count_questions(|| self.level.execute(&plan, true, None));
+            Baseline { is_clean: outcome.violation.is_none(), events: outcome.events, questions }
         })
     }
 }
 
-/// Runs a seed with a bug. Returns the rule that has noticed it too, which may be an added one.
-pub(crate) fn run_with(bug: Bug, level: Level, seed: u64, limits: &Limits) -> (Seed, Option<FullRule>) {
+/// Runs a seed with a bug. Also returns the invariant that has noticed it.
+pub(crate) fn run_with(bug: Bug, level: Level, seed: u64, limits: &Limits) -> (Seed, Option<Invariant>) {
     let begun = processor_time(level);
-    let plan = level.full_plan(seed, limits);
+    let plan = level.plan_of(seed, limits);
 
     plant(Some(bug));
-    let outcome = level.run_full(&plan, true, None);
+    let outcome = level.execute(&plan, true, None);
     plant(None);
 
     let rule = outcome.violation.map(|violation| violation.rule);
     let result = Seed {
         seed,
-        rule: rule.map(FullRule::released),
-        events: outcome.released.events,
+        rule: rule.map(Invariant::closest_rule),
+        events: outcome.events,
         cost: processor_time(level).saturating_sub(begun),
         faults: plan.kinds().collect(),
     };

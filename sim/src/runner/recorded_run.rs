@@ -2,11 +2,11 @@
 
 use crate::{
     common::endpoint::Actor,
-    oracle::FullViolation,
-    plan::{FullPlan, Plan},
+    oracle::InvariantViolation,
+    plan::{Plan, RunPlan},
     record::{
         Recorded, Recorder, Recording,
-        outcome::{FullOutcome, Outcome, crashed},
+        outcome::{Outcome, RunOutcome, crashed},
     },
     world::World,
 };
@@ -19,15 +19,15 @@ use std::{
 /// Runs a plan and records it. A panic is a violation like any other.
 #[must_use]
 pub fn run_recorded(plan: &Plan) -> (Outcome, Recording) {
-    let (outcome, recording) = run_recorded_full(&plan.clone().into());
-    (outcome.released, recording)
+    let (outcome, recording) = execute_recorded(&plan.clone().into());
+    (outcome.into(), recording)
 }
 
-/// Like [`run_recorded`], for a full plan.
-pub(crate) fn run_recorded_full(plan: &FullPlan) -> (FullOutcome, Recording) {
+/// Like [`run_recorded`], for a [`RunPlan`].
+pub(crate) fn execute_recorded(plan: &RunPlan) -> (RunOutcome, Recording) {
     let recorder = Rc::new(RefCell::new(Recorder::default()));
     let (plan, shared) = (plan.clone(), recorder.clone());
-    let run = AssertUnwindSafe(|| World::of(plan, true, None).recorded(shared).run_full());
+    let run = AssertUnwindSafe(|| World::of(plan, true, None).recorded(shared).execute());
     let outcome = catch_unwind(run).unwrap_or_else(crashed);
     let mut recording = core::mem::take(&mut *recorder.borrow_mut()).into_recording();
     if let Some(violation) = &outcome.violation {
@@ -37,7 +37,7 @@ pub(crate) fn run_recorded_full(plan: &FullPlan) -> (FullOutcome, Recording) {
 }
 
 /// Adds the violation as the last event. Its cause is the last event before it.
-fn pin(recording: &mut Recording, violation: &FullViolation) {
+fn pin(recording: &mut Recording, violation: &InvariantViolation) {
     let last = recording.events.iter().rposition(|event| event.actor != Actor::Cluster);
     recording.events.push(Recorded {
         time: recording.end,

@@ -2,16 +2,17 @@
 
 pub use crate::{
     common::panics::keep_panics,
-    record::outcome::{FullOutcome, Outcome, Sink},
+    record::outcome::{Outcome, RunOutcome, Sink},
+    released::runs::FullOutcome,
 };
 
 use crate::{
     bugs::planted::{current, plant},
     machines::tapes::Tapes,
     metrics::reached_marks,
-    plan::{FullPlan, Limits, Plan, generate},
+    plan::{Limits, Plan, RunPlan, generate},
     record::outcome::crashed,
-    runner::summary::{FullSummary, Summary},
+    runner::summary::{SearchResult, Summary},
     world::World,
 };
 use std::{
@@ -55,23 +56,23 @@ impl Level {
         }
     }
 
-    /// The full plan of a seed on this level.
+    /// The whole plan of a seed on this level, with its settings and actions.
     #[must_use]
-    pub fn full_plan(self, seed: u64, limits: &Limits) -> FullPlan {
-        FullPlan::generate(seed, limits, self != Self::Core)
+    pub fn plan_of(self, seed: u64, limits: &Limits) -> RunPlan {
+        RunPlan::generate(seed, limits, self != Self::Core)
     }
 
     /// Runs a plan on this level. `oracles`: the stack level ignores this and always uses them. `tapes`: records the masters.
     #[must_use]
     pub fn run(self, plan: &Plan, oracles: bool, tapes: Option<Tapes>) -> Outcome {
-        self.run_full(&plan.clone().into(), oracles, tapes).released
+        self.execute(&plan.clone().into(), oracles, tapes).into()
     }
 
-    /// Like [`run`](Self::run), for a full plan and with the whole outcome.
+    /// Like [`run`](Self::run), for a whole plan. New code uses this method.
     #[must_use]
-    pub fn run_full(self, plan: &FullPlan, oracles: bool, tapes: Option<Tapes>) -> FullOutcome {
+    pub fn execute(self, plan: &RunPlan, oracles: bool, tapes: Option<Tapes>) -> RunOutcome {
         match self {
-            Self::Core => run_full(plan, oracles, None, tapes),
+            Self::Core => execute(plan, oracles, None, tapes),
             #[cfg(madsim)]
             Self::Stack => crate::stack::run::run_bounded(plan, None, false, tapes, u64::MAX).0,
         }
@@ -80,15 +81,14 @@ impl Level {
     /// Runs a plan with oracles. `None`: it has more events than this.
     #[must_use]
     pub fn run_within(self, plan: &Plan, events_max: u64) -> Option<Outcome> {
-        self.run_full_within(&plan.clone().into(), events_max).map(|outcome| outcome.released)
+        self.execute_within(&plan.clone().into(), events_max).map(Outcome::from)
     }
 
-    /// Like [`run_within`](Self::run_within), for a full plan.
-    pub(crate) fn run_full_within(self, plan: &FullPlan, events_max: u64) -> Option<FullOutcome> {
+    /// Like [`run_within`](Self::run_within), for a [`RunPlan`].
+    pub(crate) fn execute_within(self, plan: &RunPlan, events_max: u64) -> Option<RunOutcome> {
         match self {
             Self::Core => {
-                let run =
-                    AssertUnwindSafe(|| World::of(plan.clone(), true, None).run_full_within(events_max));
+                let run = AssertUnwindSafe(|| World::of(plan.clone(), true, None).execute_within(events_max));
                 catch_unwind(run).unwrap_or_else(|panic| Some(crashed(panic)))
             }
             #[cfg(madsim)]
@@ -123,21 +123,16 @@ pub fn run_plan(plan: &Plan, oracles: bool, log: Option<Sink>) -> Outcome {
 /// Like [`run_plan`], and records a tape of each run of each master.
 #[must_use]
 pub fn run_taped(plan: &Plan, oracles: bool, log: Option<Sink>, tapes: Option<Tapes>) -> Outcome {
-    run_full(&plan.clone().into(), oracles, log, tapes).released
+    execute(&plan.clone().into(), oracles, log, tapes).into()
 }
 
-/// Like [`run_taped`], for a full plan.
-pub(crate) fn run_full(
-    plan: &FullPlan,
-    oracles: bool,
-    log: Option<Sink>,
-    tapes: Option<Tapes>,
-) -> FullOutcome {
+/// Like [`run_taped`], for a [`RunPlan`].
+pub(crate) fn execute(plan: &RunPlan, oracles: bool, log: Option<Sink>, tapes: Option<Tapes>) -> RunOutcome {
     let plan = plan.clone();
-    let run = AssertUnwindSafe(|| World::of(plan, oracles, log).taped(tapes).run_full());
+    let run = AssertUnwindSafe(|| World::of(plan, oracles, log).taped(tapes).execute());
     reached_marks::clear();
     let mut outcome = catch_unwind(run).unwrap_or_else(crashed);
-    outcome.released.marks.extend(reached_marks::take());
+    outcome.marks.extend(reached_marks::take());
     outcome
 }
 
@@ -190,16 +185,16 @@ impl Job {
 
 /// Runs all seeds, with the bug that is planted in this thread. Calls `progress` regularly.
 pub fn run(job: &Job, progress: impl Fn(&Summary) + Sync) -> Summary {
-    search(job, progress).released
+    search(job, progress).totals
 }
 
 /// Like [`run`], with the whole summary.
-pub(crate) fn search(job: &Job, progress: impl Fn(&Summary) + Sync) -> FullSummary {
+pub(crate) fn search(job: &Job, progress: impl Fn(&Summary) + Sync) -> SearchResult {
     const TELL: Duration = Duration::from_millis(200);
     let start = Instant::now();
     let next = AtomicU64::new(job.seeds.start);
     let stop = AtomicBool::new(false);
-    let shared = Mutex::new((FullSummary::default(), start));
+    let shared = Mutex::new((SearchResult::default(), start));
     let bug = current();
     let one = || {
         plant(bug);
@@ -207,18 +202,18 @@ pub(crate) fn search(job: &Job, progress: impl Fn(&Summary) + Sync) -> FullSumma
             // Stops at the end, which may be the highest possible number.
             let more = |seed| (seed < job.seeds.end).then(|| seed + 1);
             let Ok(seed) = next.fetch_update(Ordering::Relaxed, Ordering::Relaxed, more) else { return };
-            let plan = job.level.full_plan(seed, &job.limits);
+            let plan = job.level.plan_of(seed, &job.limits);
             let tapes = job.check_tapes.then(Tapes::default);
-            let outcome = job.level.run_full(&plan, job.oracles, tapes.clone());
+            let outcome = job.level.execute(&plan, job.oracles, tapes.clone());
             // The stack level has run on another thread.
             quorate_core::limits::shrink_pieces(plan.settings().piece_items);
             let checked = tapes.map(|tapes| tapes.check());
-            let second = job.twice.then(|| job.level.run_full(&plan, job.oracles, None).released.hash);
+            let second = job.twice.then(|| job.level.execute(&plan, job.oracles, None).hash);
             let mut shared = shared.lock().unwrap_or_else(PoisonError::into_inner);
             let (full, last) = &mut *shared;
             full.add(seed, outcome, second);
 
-            let summary = &mut full.released;
+            let summary = &mut full.totals;
             if let Some(checked) = checked {
                 summary.add_tapes(seed, checked);
             }
@@ -238,6 +233,6 @@ pub(crate) fn search(job: &Job, progress: impl Fn(&Summary) + Sync) -> FullSumma
         }
     });
     let (mut summary, _) = shared.into_inner().unwrap_or_else(PoisonError::into_inner);
-    summary.released.wall = start.elapsed();
+    summary.totals.wall = start.elapsed();
     summary
 }

@@ -2,9 +2,9 @@
 
 use crate::{
     metrics::{latency::Samples, reached_marks::Marks},
-    oracle::{FullRule, FullViolation, Rule, Violation},
+    oracle::{Invariant, InvariantViolation, Rule, Violation},
     plan::FaultKind,
-    record::outcome::{FullOutcome, Outcome},
+    record::outcome::{Outcome, RunOutcome},
 };
 use quorate_core::random::mix;
 use std::{collections::BTreeMap, time::Duration};
@@ -149,11 +149,11 @@ impl Summary {
     /// The failures by signature, in the order of the rules.
     #[must_use]
     pub fn groups(&self) -> Vec<Group<'_>> {
-        self.grouped(|_, failure| failure.violation.rule.into()).into_values().collect()
+        self.grouped(|_, failure| failure.violation.rule.widen()).into_values().collect()
     }
 
     /// The failures by the rule that `rule_of` names for a seed.
-    fn grouped(&self, rule_of: impl Fn(u64, &Failure) -> FullRule) -> BTreeMap<FullRule, Group<'_>> {
+    fn grouped(&self, rule_of: impl Fn(u64, &Failure) -> Invariant) -> BTreeMap<Invariant, Group<'_>> {
         let mut groups = BTreeMap::new();
         for (&seed, failure) in &self.failures {
             let first = Group { rule: failure.violation.rule, seeds: Vec::new(), fastest: seed, failure };
@@ -168,35 +168,35 @@ impl Summary {
     }
 }
 
-/// A [`Summary`] that knows the added rules.
+/// The result of a search: its [`Summary`], and the invariant that each failing seed has violated.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct FullSummary {
-    pub(crate) released: Summary,
+pub(crate) struct SearchResult {
+    pub(crate) totals: Summary,
     /// The rule that each failing seed has violated.
-    rules: BTreeMap<u64, FullRule>,
+    rules: BTreeMap<u64, Invariant>,
     /// For each rule, in how many seeds it had something to judge.
     pub(crate) judged: BTreeMap<&'static str, u64>,
 }
 
-impl FullSummary {
+impl SearchResult {
     /// See [`Summary::add`].
-    pub(crate) fn add(&mut self, seed: u64, outcome: FullOutcome, second: Option<u64>) {
-        if let Some(violation) = outcome.violation {
+    pub(crate) fn add(&mut self, seed: u64, outcome: RunOutcome, second: Option<u64>) {
+        if let Some(violation) = &outcome.violation {
             self.rules.insert(seed, violation.rule);
         }
-        for (name, count) in &outcome.released.looked {
+        for (name, count) in &outcome.looked {
             *self.judged.entry(name).or_default() += u64::from(*count > 0);
         }
-        self.released.add(seed, outcome.released, second);
+        self.totals.add(seed, outcome.into(), second);
     }
 
     /// The rules of a level that had something to judge in fewer than one of [`SEEDS_FOR_A_RULE`] seeds.
-    pub(crate) fn idle_rules(&self, is_core_level: bool) -> Vec<(FullRule, u64)> {
+    pub(crate) fn idle_rules(&self, is_core_level: bool) -> Vec<(Invariant, u64)> {
         let mut idle = Vec::new();
-        for rule in FullRule::all() {
+        for &rule in Invariant::ALL {
             let seeds = self.judged.get(rule.name()).copied().unwrap_or(0);
             let is_own = rule.is_of_the_stack() != is_core_level && rule.counts_its_checks();
-            if is_own && seeds * SEEDS_FOR_A_RULE < self.released.seeds {
+            if is_own && seeds * SEEDS_FOR_A_RULE < self.totals.seeds {
                 idle.push((rule, seeds));
             }
         }
@@ -204,21 +204,21 @@ impl FullSummary {
     }
 
     /// The failing seeds, in order.
-    pub(crate) fn violations(&self) -> impl Iterator<Item = (u64, FullViolation)> {
-        let failures = self.released.failures.iter();
-        failures.map(|(seed, failure)| (*seed, FullViolation::of(self.rules[seed], &failure.violation)))
+    pub(crate) fn violations(&self) -> impl Iterator<Item = (u64, InvariantViolation)> {
+        let failures = self.totals.failures.iter();
+        failures.map(|(seed, failure)| (*seed, failure.violation.widen_to(self.rules[seed])))
     }
 
     /// See [`Summary::groups`].
-    pub(crate) fn groups(&self) -> BTreeMap<FullRule, Group<'_>> {
-        self.released.grouped(|seed, _| self.rules[&seed])
+    pub(crate) fn groups(&self) -> BTreeMap<Invariant, Group<'_>> {
+        self.totals.grouped(|seed, _| self.rules[&seed])
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{cli::ExitStatus, oracle::AddedRule};
+    use crate::{cli::ExitStatus, oracle::Invariant};
 
     fn failing(rule: Rule, events: u64) -> Outcome {
         let violation = Violation { rule, message: String::new(), time: 1, step: 1 };
@@ -244,18 +244,17 @@ mod tests {
     }
 
     #[test]
-    fn an_added_rule_has_a_group_of_its_own() {
-        let added = FullRule::from(AddedRule::TailExact);
-        let released = failing(added.released(), 9);
-        let violation = released.violation.as_ref().map(|it| FullViolation::of(added, it));
+    fn an_invariant_that_is_no_released_rule_has_a_group_of_its_own() {
+        let released = failing(Invariant::TailExact.closest_rule(), 9);
+        let violation = released.violation.as_ref().map(|it| it.widen_to(Invariant::TailExact));
 
-        let mut summary = FullSummary::default();
+        let mut summary = SearchResult::default();
         summary.add(1, released.clone().into(), None);
-        summary.add(2, FullOutcome { released, violation }, None);
+        summary.add(2, RunOutcome { violation, ..released.into() }, None);
 
         let groups = Vec::from_iter(summary.groups().into_iter().map(|(rule, group)| (rule, group.seeds)));
-        assert_eq!(groups, [(added.released().into(), vec![1]), (added, vec![2])]);
-        assert_eq!(summary.released.groups()[0].seeds, [1, 2]);
+        assert_eq!(groups, [(Invariant::RunsAsSent, vec![1]), (Invariant::TailExact, vec![2])]);
+        assert_eq!(summary.totals.groups()[0].seeds, [1, 2]);
     }
 
     #[test]

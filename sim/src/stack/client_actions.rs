@@ -3,27 +3,27 @@
 use super::{MILLISECOND, SimulatedClient, actions::client_of, executors::output::OUTPUT_LIMIT_BYTES};
 use crate::{
     common::{
-        outline,
+        v1_form,
         wire::{Answer, Request},
     },
-    oracle::reading::brief,
+    oracle::reading::RequestView,
     plan::{Action, ActionKind},
     workloads::actions::ActionRequest,
 };
 use quorate_core::random::Rng;
 use quorate_proto::{
     v1::{self as pb, client_request::Body as Ask},
-    v2::{self, added_request::Body as Added},
+    v2::{self, added_request::Body as AskV2},
 };
 use std::collections::VecDeque;
 
 /// The rule for outputs counts on one limit for all jobs.
 fn with_output_limit(mut request: Request) -> Request {
     match &mut request {
-        Request::Released(Ask::ApplyJob(pb::ApplyJobRequest { specification: Some(job), .. })) => {
+        Request::V1(Ask::ApplyJob(pb::ApplyJobRequest { specification: Some(job), .. })) => {
             job.output_limit_bytes = OUTPUT_LIMIT_BYTES;
         }
-        Request::Added(v2::AddedRequest { body: Some(Added::ApplyJob(apply)), .. }) => {
+        Request::V2(v2::AddedRequest { body: Some(AskV2::ApplyJob(apply)), .. }) => {
             apply.definition.get_or_insert_default().output_limit_bytes = OUTPUT_LIMIT_BYTES;
         }
         _ => {}
@@ -71,29 +71,30 @@ impl SimulatedClient {
                 return;
             }
 
-            let answer = self.ask_in_full(with_output_limit(action_request.request.clone())).await;
+            let answer = self.ask_and_check(with_output_limit(action_request.request.clone())).await;
             next = answer.and_then(|answer| action_request.next(&answer));
         }
     }
 
     /// Makes a request, and lets the oracles check the answer. `None`: it was refused, or its outcome is unknown.
-    async fn ask_in_full(&self, request: Request) -> Option<Answer> {
-        let (outline, added) = match request {
-            Request::Released(ask) => (pb::ClientRequest { body: Some(ask) }, None),
-            Request::Added(added) => (outline::of_request(&added), Some(added)),
+    async fn ask_and_check(&self, request: Request) -> Option<Answer> {
+        let (v1, v2) = match request {
+            Request::V1(ask) => (pb::ClientRequest { body: Some(ask) }, None),
+            Request::V2(request) => (v1_form::of_request(&request), Some(request)),
         };
+        let request = RequestView { v1: &v1, v2: v2.as_ref() };
         let asked = {
             let mut world = self.simulation.world();
-            world.event(&self.name, "asks", || brief(&outline));
-            world.history.asks(world.time(), outline.body.clone()?)
+            world.event(&self.name, "asks", || request.brief());
+            world.history.begins(world.time(), v1.clone())
         };
 
-        let full: v2::FullRequest = added.clone().map_or_else(|| outline.clone().into(), Into::into);
-        let ended = self.client.call_full(full).await.map(v2::FullReply::into_parts);
+        let full: v2::FullRequest = v2.clone().map_or_else(|| v1.clone().into(), Into::into);
+        let ended = self.client.call_with_tail(full).await.map(v2::FullReply::into_parts);
 
         let mut world = self.simulation.world();
         let world = &mut *world;
-        world.event(&self.name, "answered", || format!("{}: {ended:?}", brief(&outline)));
+        world.event(&self.name, "answered", || format!("{}: {ended:?}", request.brief()));
         let (reply, tail) = match ended {
             Ok(parts) => parts,
             Err(error) => {
@@ -107,7 +108,7 @@ impl SimulatedClient {
 
         // All masters of this level know tails.
         let answer = Answer { reply, tail: Some(tail), ..Answer::default() };
-        world.commits.reference.definitions.answered(&mut world.ledger, (&outline, added.as_ref()), &answer);
+        world.commits.reference.definitions.answered(&mut world.ledger, request, &answer);
         Some(answer)
     }
 }

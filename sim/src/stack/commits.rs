@@ -7,13 +7,13 @@ use super::{
     membership::{Configuration, Configurations},
 };
 use crate::{
-    common::outline,
-    oracle::{Ledger, Reference, Rule},
+    common::{v1_form, wire},
+    oracle::{Invariant, Ledger, Reference},
 };
 use core::hash::Hasher;
 use prost::bytes::Bytes;
 use quorate_core::{
-    command::{AddedCommand, Command},
+    command::LogCommand,
     contract::{Entry, HardState, LogPosition, Recovered, Write},
     limits::PROMOTED_PERCENT,
     types::{Index, NodeId, StorageId, Term},
@@ -98,7 +98,7 @@ impl Image {
     /// Whether it has a change of the members after this index.
     pub(super) fn changes_members_behind(&self, index: Index) -> bool {
         let changes = |entry: &Entry| {
-            outline::proposal_in(&entry.data).is_some_and(|proposal| proposal.command.changes_membership())
+            wire::proposal(&entry.data).is_some_and(|proposal| proposal.command.changes_membership())
         };
         self.entries.range(index.next()..).any(|(_, entry)| changes(entry))
     }
@@ -213,7 +213,7 @@ impl Commits {
             let before = self.images[place].hard_state.term;
             self.images[place].carry_out(write);
             let hard_state = self.images[place].hard_state;
-            ledger.hold(Rule::TermGrows, hard_state.term >= before, || {
+            ledger.check(Invariant::TermGrows, hard_state.term >= before, || {
                 format!("node {} goes from term {before} to {} on its disk", id(place), hard_state.term)
             });
             self.vote(ledger, place, hard_state);
@@ -231,8 +231,8 @@ impl Commits {
         let before = before.or_else(|| image.term_at(Index(first.index.0.saturating_sub(1))));
         let Some(mut previous) = before else {
             let last = image.last();
-            ledger.fail(
-                Rule::DiskContract,
+            ledger.report(
+                Invariant::DiskContract,
                 format!("node {} writes {:?} behind {last:?}", id(place), first.position()),
             );
             return;
@@ -240,7 +240,7 @@ impl Commits {
         for entry in &write.entries {
             let this = (digest(&entry.data), previous);
             let known = *self.written.entry((entry.index, entry.term)).or_insert(this);
-            ledger.hold(Rule::LogMatching, known == this, || {
+            ledger.check(Invariant::LogMatching, known == this, || {
                 format!(
                     "node {}: entry {:?} has data {:x} behind term {}, elsewhere {:x} behind term {}",
                     id(place),
@@ -263,10 +263,10 @@ impl Commits {
         let new =
             |entry: &&Entry| entry.term == newest && !self.written.contains_key(&(entry.index, entry.term));
         for entry in write.entries.iter().filter(new) {
-            let Some(proposal) = outline::proposal_in(&entry.data) else { continue };
+            let Some(proposal) = wire::proposal(&entry.data) else { continue };
             // A repeated request gets its former answer, and changes nothing.
             let asked = proposal.request.map(|request| (request.session.0, request.sequence));
-            let Command::ChangeMembers { changes } = proposal.command.split().1 else { continue };
+            let LogCommand::ChangeMembers { changes } = proposal.command else { continue };
             let again = asked.is_some_and(|asked| self.reference.requests.contains_key(&asked));
             if again || members.changed(&changes).is_err() {
                 continue;
@@ -283,7 +283,7 @@ impl Commits {
                 let Some(place) = place else { continue };
                 let held = self.images[place].last().index;
                 let most = (held.0 + 1) * 100 >= entry.index.0 * PROMOTED_PERCENT;
-                ledger.hold(Rule::CaughtUp, most, || {
+                ledger.check(Invariant::CaughtUp, most, || {
                     format!("node {id} is to vote by {}, and holds {held}", entry.index)
                 });
             }
@@ -297,10 +297,10 @@ impl Commits {
         self.votes.entry((term, vote)).or_default().insert(own);
         self.voted.entry(term).or_insert_with(|| self.configurations.changes());
         let first = *self.given.entry((own, term)).or_insert(vote);
-        ledger.hold(Rule::OneVote, first == vote, || {
+        ledger.check(Invariant::OneVote, first == vote, || {
             format!("node {} votes in term {term} for {first} and for {vote}", id(place))
         });
-        ledger.hold(Rule::NoVoteWiped, self.configurations.knows(own), || {
+        ledger.check(Invariant::NoVoteWiped, self.configurations.knows(own), || {
             format!(
                 "node {} votes in term {term} for {vote}, and nobody knows its directory {own}",
                 id(place)
@@ -353,15 +353,14 @@ impl Commits {
     }
 
     fn commit(&mut self, ledger: &mut Ledger, entry: Entry) {
-        let (proposal, added) = outline::of_entry(&entry.data).unzip();
-        let added = added.flatten();
+        let proposal = wire::proposal(&entry.data);
         let revision = self.reference.revision().cast_signed();
-        if let Some(proposal) = proposal.as_ref().filter(|_| added.is_none()) {
+        if let Some(proposal) = &proposal {
             self.etcd_answers.committed(ledger, &self.reference.state, entry.index, proposal);
         }
 
         self.reference.apply(ledger, &entry, None);
-        if let Some(AddedCommand::PutBatch(batch)) = added.as_deref() {
+        if let Some(LogCommand::PutBatch { batch }) = proposal.as_ref().map(|it| &it.command) {
             // The model says which revisions the batch has made: none, if it was refused.
             for (put, made) in
                 batch.puts.chunks(1).zip(revision.unsigned_abs() + 1..=self.reference.revision())
@@ -369,7 +368,7 @@ impl Commits {
                 self.etcd_answers.put_in_batch(
                     ledger,
                     entry.index,
-                    &outline::of_puts(put),
+                    &v1_form::of_puts(put),
                     made.cast_signed(),
                 );
                 self.revisions.insert(made, entry.index);
@@ -377,7 +376,7 @@ impl Commits {
         }
         self.passwords.applied(&self.reference.state);
         if let Some(proposal) = proposal {
-            self.queue.applied(ledger, &self.reference.etcd, revision, &proposal.command.split().1);
+            self.queue.applied(ledger, &self.reference.etcd, revision, &proposal.command);
         }
 
         self.hashes.push(self.reference.state.hash().0);
@@ -393,14 +392,14 @@ impl Commits {
 
     /// Checks that no value takes effect twice, which would mean that a request was applied twice.
     fn value(&mut self, ledger: &mut Ledger, entry: &Entry) {
-        let Some(proposal) = outline::proposal_in(&entry.data) else { return };
-        let (Command::Put { value, .. } | Command::CompareAndSet { value, .. }) = proposal.command.split().1
+        let Some(proposal) = wire::proposal(&entry.data) else { return };
+        let (LogCommand::Put { value, .. } | LogCommand::CompareAndSet { value, .. }) = proposal.command
         else {
             return;
         };
         let places = self.values.entry(value.clone()).or_default();
         places.push(entry.index);
-        ledger.hold(Rule::AppliedOnce, places.len() == 1, || {
+        ledger.check(Invariant::AppliedOnce, places.len() == 1, || {
             format!("the change to {value:?} took effect at {places:?}")
         });
     }
@@ -409,7 +408,7 @@ impl Commits {
     fn agrees(&self, ledger: &mut Ledger, place: usize) {
         let image = &self.images[place];
         let commit = image.hard_state.commit;
-        ledger.hold(Rule::CommitDurable, commit <= self.frontier(), || {
+        ledger.check(Invariant::CommitDurable, commit <= self.frontier(), || {
             format!(
                 "the disk of node {} says {commit} is committed; committed is {}",
                 id(place),
@@ -421,7 +420,7 @@ impl Commits {
             let Some(known) = (index.0 as usize).checked_sub(1).and_then(|at| self.committed.get(at)) else {
                 continue;
             };
-            ledger.hold(Rule::StateMachineSafety, known == entry, || {
+            ledger.check(Invariant::StateMachineSafety, known == entry, || {
                 format!(
                     "node {} has {:?} as committed; {:?} is committed there",
                     id(place),
@@ -435,7 +434,7 @@ impl Commits {
     /// Checks what was read from a directory: it must have all durable data, and may have the write that was in progress.
     pub(super) fn check_recovered(&self, ledger: &mut Ledger, place: usize, recovered: &Recovered) {
         let snapshot = recovered.snapshot.as_ref().map_or(Index(0), |snapshot| snapshot.at.index);
-        ledger.hold(Rule::CompactionCovered, recovered.start.index <= snapshot, || {
+        ledger.check(Invariant::CompactionCovered, recovered.start.index <= snapshot, || {
             format!(
                 "node {}: its log begins behind {:?}, its snapshot covers {snapshot}",
                 id(place),
@@ -446,15 +445,19 @@ impl Commits {
         let image = Image::of(recovered);
         let old = &self.images[place];
         let begun = self.begun[place].as_ref();
-        ledger.hold(Rule::AckDurable, image.keeps(old) || begun.is_some_and(|it| image.keeps(it)), || {
-            let begun = begun.map_or_else(|| "nothing".to_owned(), Image::brief);
-            format!(
-                "node {} starts with {}; durable was {}, being written {begun}",
-                id(place),
-                image.brief(),
-                old.brief()
-            )
-        });
+        ledger.check(
+            Invariant::AckDurable,
+            image.keeps(old) || begun.is_some_and(|it| image.keeps(it)),
+            || {
+                let begun = begun.map_or_else(|| "nothing".to_owned(), Image::brief);
+                format!(
+                    "node {} starts with {}; durable was {}, being written {begun}",
+                    id(place),
+                    image.brief(),
+                    old.brief()
+                )
+            },
+        );
     }
 
     /// Checks a directory when it is opened, and goes on with what it holds. Returns what happened to the write that was in
@@ -507,7 +510,7 @@ impl Commits {
         let voted_in = old.hard_state.vote.filter(|vote| *vote != id(place)).map(|_| old.hard_state.term);
         let keeps_vote =
             voted_in.is_none_or(|term| (new.hard_state.term, new.hard_state.vote.is_some()) >= (term, true));
-        ledger.hold_added(crate::oracle::AddedRule::PromisesRebuilt, keeps_entries && keeps_vote, || {
+        ledger.check(Invariant::PromisesRebuilt, keeps_entries && keeps_vote, || {
             format!("node {} had {}, and is rebuilt with {}", id(place), old.brief(), new.brief())
         });
 
@@ -543,7 +546,7 @@ impl Commits {
     pub(super) fn leads(&mut self, ledger: &mut Ledger, place: usize, term: Term) -> bool {
         let new = !self.leaders.contains_key(&term);
         let first = *self.leaders.entry(term).or_insert(place);
-        ledger.hold(Rule::OneLeader, first == place, || {
+        ledger.check(Invariant::OneLeader, first == place, || {
             format!("nodes {} and {} lead in term {term}", id(first), id(place))
         });
         let votes = self.votes.get(&(term, id(place))).cloned().unwrap_or_default();
@@ -553,7 +556,7 @@ impl Commits {
             let voter = configuration.membership().is_voter(id(place));
             voter && configuration.is_quorum(&self.directories, |storage| votes.contains(&storage))
         };
-        ledger.hold(Rule::LeaderQuorum, configurations.iter().any(won), || {
+        ledger.check(Invariant::LeaderQuorum, configurations.iter().any(won), || {
             let deciding: Vec<String> =
                 configurations.iter().map(|it| it.membership().to_string()).collect();
             format!(
@@ -569,19 +572,19 @@ impl Commits {
     pub(super) fn status(&self, ledger: &mut Ledger, place: usize, status: &pb::StatusReply) {
         let commit = Index(status.commit_index);
         let applied = Index(status.applied_index);
-        ledger.hold(Rule::CommitDurable, commit <= self.frontier(), || {
+        ledger.check(Invariant::CommitDurable, commit <= self.frontier(), || {
             format!(
                 "node {} says {commit} is committed; on the disks of a quorum is {}",
                 id(place),
                 self.frontier()
             )
         });
-        ledger.hold(Rule::CommitGrows, applied <= commit, || {
+        ledger.check(Invariant::CommitGrows, applied <= commit, || {
             format!("node {} applied {applied}; it says that {commit} is committed", id(place))
         });
         let known = usize::try_from(applied.0).ok().and_then(|at| self.hashes.get(at));
         let said = <[u8; 16]>::try_from(&status.state_hash[..]).map(u128::from_le_bytes).ok();
-        ledger.hold(Rule::SameState, known.is_some() && known.copied() == said, || {
+        ledger.check(Invariant::SameState, known.is_some() && known.copied() == said, || {
             format!("node {} at {applied} has state {said:x?}; the committed log gives {known:x?}", id(place))
         });
     }
@@ -595,11 +598,11 @@ impl Commits {
         before: &pb::StatusReply,
         now: &pb::StatusReply,
     ) {
-        ledger.hold(Rule::TermGrows, now.term >= before.term, || {
+        ledger.check(Invariant::TermGrows, now.term >= before.term, || {
             format!("node {} goes from term {} to {}", id(place), before.term, now.term)
         });
         let grows = now.commit_index >= before.commit_index && now.applied_index >= before.applied_index;
-        ledger.hold(Rule::CommitGrows, grows, || {
+        ledger.check(Invariant::CommitGrows, grows, || {
             format!(
                 "node {} had committed {} and applied {}, and then {} and {}",
                 id(place),

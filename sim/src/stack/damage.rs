@@ -4,7 +4,7 @@
 use super::{SECOND, Simulation, World};
 use crate::{
     common::random::{Purpose, again, within},
-    oracle::Rule,
+    oracle::Invariant,
 };
 use quorate_core::types::Index;
 use quorate_net::{
@@ -167,7 +167,7 @@ impl World {
         let seen = |name: &String| found.iter().any(|finding| finding.file == *name);
         let missed =
             damaged_files.iter().find(|(name, it)| damaged(name, it) && !seen(name)).map(|(name, _)| name);
-        self.ledger.hold(Rule::DamageFound, missed.is_none(), || {
+        self.ledger.check(Invariant::DamageFound, missed.is_none(), || {
             format!(
                 "node {} reads all that it has stored; a bit in {missed:?} is wrong, and it finds {found:?}",
                 place + 1
@@ -271,7 +271,7 @@ impl World {
 
         let found = findings(store).unwrap_or_default();
         let left = found.iter().find(|finding| told.files.contains(&finding.file));
-        self.ledger.hold(Rule::DamageMended, left.is_none(), || {
+        self.ledger.check(Invariant::DamageMended, left.is_none(), || {
             format!("node {} was told that its disk is damaged; it still is: {left:?}", place + 1)
         });
         if found.is_empty() {

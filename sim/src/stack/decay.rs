@@ -1,7 +1,7 @@
 //! Damage that a master finds at its start. While the others are well, it must heal without an operator.
 
 use super::{MILLISECOND, Simulation, World, damage::hot};
-use crate::oracle::AddedRule;
+use crate::oracle::Invariant;
 use quorate_core::{random::Rng, types::Revision};
 use quorate_net::storage::{
     Disk as _, SnapshotStore, batch::BATCH_BYTES, record::HEADER_BYTES, scan::decode_segment, segment, values,
@@ -110,7 +110,7 @@ impl Simulation {
             let mut world = self.world();
             let is_excused = !world.plan.faults.is_empty() || !world.masters[place].up;
             let runs = world.masters[place].handle.is_some();
-            world.ledger.hold_added(AddedRule::DirectoryHealed, runs || is_excused, || {
+            world.ledger.check(Invariant::DirectoryHealed, runs || is_excused, || {
                 format!("node {} does not start", place + 1)
             });
         }

@@ -6,7 +6,7 @@ use super::{
     etcd::logins::password_of,
     programs::{self, Clock},
 };
-use crate::{oracle::Rule, workloads::users};
+use crate::{oracle::Invariant, workloads::users};
 use quorate_core::{key_error::KeyError, random::Rng, types::NodeId};
 use quorate_net::{
     metastore::{ETCD_FULL, EtcdAccess, EtcdFiles, FileSizes, GuardedStore, Lease, MetastoreConfig, OUSTED},
@@ -71,7 +71,7 @@ impl World {
             }
             None => (found.is_empty(), Vec::new()),
         };
-        self.ledger.hold(Rule::FilesKept, inherited, || {
+        self.ledger.check(Invariant::FilesKept, inherited, || {
             format!("token {token} finds {found:?}, and none of {known:?}")
         });
 
@@ -86,8 +86,9 @@ impl World {
         tenure.acknowledged += 1;
 
         let is_kept = tenure.inherited.is_none_or(|inherited| inherited >= tenure.acknowledged);
-        self.ledger
-            .hold(Rule::FilesKept, is_kept, || format!("token {token} writes after its successor has read"));
+        self.ledger.check(Invariant::FilesKept, is_kept, || {
+            format!("token {token} writes after its successor has read")
+        });
     }
 
     /// The token of the process that has taken the files over from the one with this token.
@@ -100,7 +101,7 @@ impl World {
         let successor = self.successor_of(lease.token());
         let is_trusted = lease.is_held() && !self.programs[&client].has_lost_time;
 
-        self.ledger.hold(Rule::ActsAlone, !is_trusted || successor.is_none(), || {
+        self.ledger.check(Invariant::ActsAlone, !is_trusted || successor.is_none(), || {
             format!("token {} trusts its lease beside {successor:?}", lease.token())
         });
     }
@@ -145,7 +146,9 @@ impl Simulation {
             failure.contains(OUSTED) || failure.contains("etcdserver: ") || KeyError::of(&failure).is_some();
         let mut world = self.world();
         world.event(&programs::name(client), "ends", || failure.clone());
-        world.ledger.hold(Rule::FilesKept, is_expected || failure.contains(ETCD_FULL), || failure.clone());
+        world
+            .ledger
+            .check(Invariant::FilesKept, is_expected || failure.contains(ETCD_FULL), || failure.clone());
     }
 
     async fn work(
@@ -185,7 +188,7 @@ impl Simulation {
 
             if number % READ_EVERY == 0 {
                 let found = read_all(files).await?;
-                self.world().ledger.hold(Rule::FilesKept, found == contents, || {
+                self.world().ledger.check(Invariant::FilesKept, found == contents, || {
                     format!("{contents:?} is read as {found:?}")
                 });
             }

@@ -3,7 +3,7 @@
 
 use super::commits::Commits;
 use crate::oracle::{
-    Ledger, Rule, Timestamps,
+    Invariant, Ledger, Timestamps,
     answers::of_records,
     linearizability::{Action, Operation, Verdict, check},
     reading::{brief, job_ended},
@@ -59,7 +59,12 @@ struct Judge<'a> {
 impl History {
     /// Notes the beginning of a request.
     pub(super) const fn asks(&self, call: u64, ask: Ask) -> Asked {
-        Asked { request: pb::ClientRequest { body: Some(ask) }, call, floor: self.floor }
+        self.begins(call, pb::ClientRequest { body: Some(ask) })
+    }
+
+    /// The same for a request that may have no counterpart in `quorate.v1`, and so no body.
+    pub(super) const fn begins(&self, call: u64, request: pb::ClientRequest) -> Asked {
+        Asked { request, call, floor: self.floor }
     }
 
     /// Checks the result of a request.
@@ -96,12 +101,12 @@ impl History {
             Some(Body::Heartbeat(beat)) => Index(beat.index),
             _ => Index(reply.index),
         };
-        ledger.hold(Rule::AnswerCommitted, index <= commits.frontier(), || {
+        ledger.check(Invariant::AnswerCommitted, index <= commits.frontier(), || {
             format!("{} is answered as of {index}; committed is {}", brief(request), commits.frontier())
         });
         if let (Some(Ask::Heartbeat(ask)), Some(Body::Heartbeat(_))) = (&request.body, &reply.body) {
             let known = commits.reference.jobs.executor_at(ExecutorId(ask.executor), index);
-            ledger.hold(Rule::ExecutorFresh, known, || {
+            ledger.check(Invariant::ExecutorFresh, known, || {
                 format!(
                     "a heartbeat of executor {} is acknowledged as of {index}, where it is not",
                     ask.executor
@@ -117,7 +122,7 @@ impl History {
             let operations: Vec<Operation> =
                 records.iter().filter_map(|recorded| numbers.operation(commits, recorded)).collect();
             let verdict = check(&operations, BUDGET);
-            ledger.hold(Rule::Linearizable, verdict == Verdict::Linearizable, || {
+            ledger.check(Invariant::Linearizable, verdict == Verdict::Linearizable, || {
                 format!("key {key:?} with {} operations: {verdict:?}", operations.len())
             });
         }
@@ -207,7 +212,7 @@ impl Judge<'_> {
     fn revision(&mut self, revision: u64) -> Option<(Index, Index)> {
         let known = self.commits.at_revision(revision);
         let told = self.told();
-        self.ledger.hold(Rule::AnswerCommitted, known.is_some(), || {
+        self.ledger.check(Invariant::AnswerCommitted, known.is_some(), || {
             format!("{told} is answered as of revision {revision}, which no committed entry made")
         });
         self.as_of = known.map_or(self.as_of, |(first, _)| self.as_of.max(first));
@@ -217,7 +222,7 @@ impl Judge<'_> {
     fn value(&mut self, key: &Bytes, at: Index, said: Option<(&Bytes, u64)>) {
         let known = self.commits.reference.key_at(key, at).map(|(value, revision)| (value, *revision));
         let told = self.told();
-        self.ledger.hold(Rule::AnswerValue, said == known, || {
+        self.ledger.check(Invariant::AnswerValue, said == known, || {
             format!("{told} is answered {said:?} as of {at}; the log says {known:?}")
         });
     }
@@ -227,7 +232,7 @@ impl Judge<'_> {
         let Some((first, _)) = self.revision(revision) else { return };
         let told = self.told();
         let floor = self.asked.floor;
-        self.ledger.hold(Rule::RealTime, first > floor, || {
+        self.ledger.check(Invariant::RealTime, first > floor, || {
             format!("{told} took effect at {first}; when it was asked, {floor} had been answered")
         });
         self.value(key, first, now);
@@ -244,7 +249,7 @@ impl Judge<'_> {
         let told = self.told();
         let floor = self.asked.floor;
         let fresh = is_stale(&self.asked.request) || last >= floor;
-        self.ledger.hold(Rule::RealTime, fresh, || {
+        self.ledger.check(Invariant::RealTime, fresh, || {
             format!("{told} is answered as of at most {last}; when it was asked, {floor} had been answered")
         });
     }
@@ -261,7 +266,7 @@ impl Judge<'_> {
         if list.more {
             known.truncate(said.len().max(1));
         }
-        self.ledger.hold(Rule::AnswerValue, said == known && ends, || {
+        self.ledger.check(Invariant::AnswerValue, said == known && ends, || {
             format!("list is answered {said:?} as of {first}; the log says {known:?}")
         });
     }
@@ -272,16 +277,16 @@ impl Judge<'_> {
         let floor = self.asked.floor;
         let told = self.told();
         let frontier = self.commits.frontier();
-        self.ledger.hold(Rule::AnswerCommitted, index <= frontier, || {
+        self.ledger.check(Invariant::AnswerCommitted, index <= frontier, || {
             format!("{told} is answered as of {index}; committed is {frontier}")
         });
 
         let is_fresh = index > floor || (index == floor && !change);
-        self.ledger.hold(Rule::RealTime, is_fresh || is_stale(&self.asked.request), || {
+        self.ledger.check(Invariant::RealTime, is_fresh || is_stale(&self.asked.request), || {
             format!("{told} is answered as of {index}; when it was asked, {floor} had been answered")
         });
         let known = self.commits.reference.jobs.job_at(&job.id, index);
-        self.ledger.hold(Rule::AnswerValue, known == Some(job.state()), || {
+        self.ledger.check(Invariant::AnswerValue, known == Some(job.state()), || {
             format!("{told} is answered {:?} as of {index}; the log says {known:?}", job.state())
         });
         self.as_of = self.as_of.max(index);
@@ -294,7 +299,7 @@ impl Judge<'_> {
         let jobs = &self.commits.reference.jobs;
         let history = jobs.history.get(id).map_or(&[][..], Vec::as_slice);
         let deleted = history.iter().any(|(index, state)| *index > floor && state.is_none());
-        self.ledger.hold(Rule::JobKept, jobs.job_at(id, floor).is_none() || deleted, || {
+        self.ledger.check(Invariant::JobKept, jobs.job_at(id, floor).is_none() || deleted, || {
             format!(
                 "{told} is answered that there is none; the log says {history:?}, {floor} had been answered"
             )

@@ -7,7 +7,7 @@ use super::{
     programs,
 };
 use crate::{
-    oracle::{Rule, reading::short},
+    oracle::{Invariant, reading::short},
     workloads::users,
 };
 use futures::TryStreamExt as _;
@@ -76,7 +76,7 @@ impl Simulation {
             let is_kept = found.iter().any(|item| item.key == CLIENTS_KEY);
             self.world()
                 .ledger
-                .hold(Rule::ImportWhole, is_kept, || "an import has deleted a client's key".to_owned());
+                .check(Invariant::ImportWhole, is_kept, || "an import has deleted a client's key".to_owned());
         }
 
         match imported {
@@ -86,7 +86,7 @@ impl Simulation {
                 error @ (ImportError::CountsDiffer { .. }
                 | ImportError::Client(ClientError::Refused { code: RefusalCode::Invalid, .. })),
             ) => {
-                self.world().fail(Rule::ImportWhole, error.to_string());
+                self.world().fail(Invariant::ImportWhole, error.to_string());
             }
             Err(_) => self.world().count("an import has failed"),
         }
@@ -223,7 +223,7 @@ impl Simulation {
 
         let without_lease = found.iter().find(|it| it.lease != 0 && !leases.contains(&it.lease));
         let is_whole = imported.revision >= acknowledged && found == wanted && without_lease.is_none();
-        world.ledger.hold(Rule::ImportWhole, is_whole, || {
+        world.ledger.check(Invariant::ImportWhole, is_whole, || {
             let differs = wanted.iter().find(|it| !found.contains(it)).or(found.iter().find(|it| !wanted.contains(it)));
             format!(
                 "{imported:?}, where revision {acknowledged} was acknowledged; different is {}, and without its lease {}",

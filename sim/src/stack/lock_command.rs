@@ -1,7 +1,7 @@
 //! Clients that run work under a lock, as `quorate lock` does. The truth is whether the work still runs.
 
 use super::{SimulatedClient, World};
-use crate::oracle::Rule;
+use crate::oracle::Invariant;
 use bytes::Bytes;
 use quorate_core::random::Rng;
 use quorate_net::{
@@ -30,13 +30,15 @@ impl World {
     /// Checks that the committed log still has the key of each work that runs. Two works at once would need two oldest keys.
     pub(super) fn check_lock_holders(&mut self) {
         let running: Vec<_> = self.lock_holders.iter().filter_map(Weak::upgrade).collect();
-        self.ledger.hold(Rule::LockedWork, running.len() <= 1, || format!("{running:?} run at once"));
+        self.ledger.check(Invariant::LockedWork, running.len() <= 1, || format!("{running:?} run at once"));
 
         for held in running {
             let key = self.commits.reference.etcd.newest(&held.key);
-            self.ledger.hold(Rule::LockedWork, key.is_some_and(|it| it.create_revision == held.rev), || {
-                format!("the work of {held:?} runs on, and its key is {key:?}")
-            });
+            self.ledger.check(
+                Invariant::LockedWork,
+                key.is_some_and(|it| it.create_revision == held.rev),
+                || format!("the work of {held:?} runs on, and its key is {key:?}"),
+            );
         }
     }
 }
@@ -76,7 +78,7 @@ impl SimulatedClient {
         };
         let ended = self.client.with_lock(NAME, Bytes::new(), 60, sleep(3 * NOTICES_WITHIN), work).await;
 
-        self.simulation.world().ledger.hold(Rule::LockedWork, ended != Ok(Some(true)), || {
+        self.simulation.world().ledger.check(Invariant::LockedWork, ended != Ok(Some(true)), || {
             "a holder works on long after its key was deleted".to_owned()
         });
     }

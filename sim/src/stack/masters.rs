@@ -11,7 +11,7 @@ use super::{
 use crate::{
     common::random::{Purpose, again},
     machines::master::WIPED_STORAGE,
-    oracle::Rule,
+    oracle::Invariant,
     plan::{Fault, FaultKind, Plan, ServiceStep, founders::CLUSTER},
 };
 use madsim::runtime::{Handle, NodeHandle as MachineHandle};
@@ -510,7 +510,10 @@ impl Simulation {
 
         let expected =
             world.masters[place].may_stop || world.masters[place].halted || world.may_be_stuck(place);
-        if world.ledger.hold(Rule::Stopped, expected, || format!("node {} stopped: {reason}", place + 1)) {
+        if world
+            .ledger
+            .check(Invariant::Stopped, expected, || format!("node {} stopped: {reason}", place + 1))
+        {
             return;
         }
         world.tell_master(place, "violation", || "a node stopped without a disk error".to_owned());

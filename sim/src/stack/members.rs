@@ -6,7 +6,7 @@
 use super::{MILLISECOND, Simulation, World, addresses::address, history::Ended, masters::Machine};
 use crate::{
     common::random::{Purpose, chance},
-    oracle::{Rule, quorum::is_quorum},
+    oracle::{Invariant, quorum::is_quorum},
     plan::{CorePlan, Damageable, MemberAction, MemberStep, Operation},
 };
 use quorate_core::{
@@ -306,7 +306,7 @@ impl Simulation {
                     let at = Index(done.membership.as_ref().map_or(0, |it| it.index));
                     let known = world.commits.is_known(at);
                     let members = world.commits.configurations.newest().membership();
-                    world.ledger.hold(Rule::ChangeKnown, known, || {
+                    world.ledger.check(Invariant::ChangeKnown, known, || {
                         format!("the change at {at} is answered, and the members are {members}")
                     });
                 }

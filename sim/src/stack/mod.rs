@@ -56,8 +56,8 @@ pub mod run;
 use crate::{
     common::random::{Purpose, draw},
     machines::tapes::Tapes,
-    oracle::{Ledger, ProcessRules, Rule},
-    plan::{Action, CorePlan, FullPlan, Operation, Plan, ServiceStep, Settings},
+    oracle::{Invariant, Ledger, ProcessRules},
+    plan::{Action, CorePlan, Operation, Plan, RunPlan, ServiceStep, Settings},
     record::outcome::Sink,
     workloads::{requests::RequestBuilder, segments::SharedRows},
 };
@@ -245,7 +245,8 @@ impl World {
         self.storm = (millisecond, before + 1);
         // Only once, because values that are dropped during unwinding may cause events as well.
         if before == EVENTS_PER_MILLISECOND {
-            self.ledger.fail(Rule::Storm, format!("over {EVENTS_PER_MILLISECOND} events in one millisecond"));
+            self.ledger
+                .report(Invariant::Storm, format!("over {EVENTS_PER_MILLISECOND} events in one millisecond"));
             stop();
         } else if self.events > self.events_max && !self.over_bound && self.ledger.violation.is_none() {
             self.over_bound = true;
@@ -271,9 +272,9 @@ impl World {
     }
 
     /// Reports a violation.
-    fn fail(&mut self, rule: Rule, message: String) {
+    fn fail(&mut self, rule: Invariant, message: String) {
         self.event("", "violation", || format!("{}: {message}", rule.name()));
-        self.ledger.fail(rule, message);
+        self.ledger.report(rule, message);
     }
 
     /// The state of each machine as a line.
@@ -285,10 +286,10 @@ impl World {
 
 impl Simulation {
     /// A run that begins at the present simulated time, and ends if it has more than `events_max` events.
-    fn new(plan: FullPlan, sink: Option<Sink>, tapes: Option<Tapes>, events_max: u64) -> Self {
+    fn new(plan: RunPlan, sink: Option<Sink>, tapes: Option<Tapes>, events_max: u64) -> Self {
         let settings = plan.settings();
         let has_value_files = plan.has_value_files();
-        let FullPlan { base: plan, actions, .. } = plan;
+        let RunPlan { base: plan, actions, .. } = plan;
 
         let masters = MasterMachine::all(&plan);
         let executors = ExecutorMachine::all(&plan);

@@ -2,7 +2,7 @@
 //! there are to be. The leader changes the members by itself.
 
 use super::{SECOND, Simulation, World, addresses::pattern};
-use crate::{oracle::Rule, plan::ServiceStep};
+use crate::{oracle::Invariant, plan::ServiceStep};
 use quorate_core::{random::Rng, types::NodeId};
 use quorate_net::{
     NodeHandle, RunningNode,
@@ -84,7 +84,7 @@ impl World {
         for &id in before.symmetric_difference(&now) {
             let is_added = now.contains(&id);
             let asks = |replicas: &u64| if is_added { *replicas >= id } else { (1..id).contains(replicas) };
-            self.ledger.hold(Rule::PodsFollowed, self.pods.told.iter().any(asks), || {
+            self.ledger.check(Invariant::PodsFollowed, self.pods.told.iter().any(asks), || {
                 format!("the members go from {before:?} to {now:?}; the replicas were {:?}", self.pods.told)
             });
         }
@@ -127,7 +127,7 @@ impl Simulation {
         let is_scaled_away = (1..=place as u64).contains(&api.answered.load(Relaxed));
         let mut world = self.world();
         let is_early = is_scaled_away && begun.elapsed() < SCALE_LEAVE && world.is_member(place);
-        world.ledger.hold(Rule::PodsFollowed, !is_early, || {
+        world.ledger.check(Invariant::PodsFollowed, !is_early, || {
             format!("node {} ends, and is still a member", place + 1)
         });
     }

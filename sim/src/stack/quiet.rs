@@ -4,7 +4,7 @@ use super::{
     SECOND, Simulation,
     etcd::{connection::Connections, logins::usual_login},
 };
-use crate::{common::endpoint::Endpoint, oracle::Rule};
+use crate::{common::endpoint::Endpoint, oracle::Invariant};
 use http_body_util::BodyExt as _;
 use madsim::{runtime::Handle, task::AbortHandle};
 use quorate_net::{
@@ -107,9 +107,9 @@ impl Simulation {
 
             let held = page.map_or_else(|| vec!["it serves no metrics".to_owned()], |page| held(&page));
             if held.is_empty() || self.now() > deadline {
-                self.world()
-                    .ledger
-                    .hold(Rule::AllReleased, held.is_empty(), || format!("node {}: {held:?}", place + 1));
+                self.world().ledger.check(Invariant::AllReleased, held.is_empty(), || {
+                    format!("node {}: {held:?}", place + 1)
+                });
                 return;
             }
             self.wait_ms(500).await;

@@ -2,7 +2,7 @@
 //! moment at which a missing sync shows.
 
 use super::World;
-use crate::{oracle::Rule, plan::founders::CLUSTER};
+use crate::{oracle::Invariant, plan::founders::CLUSTER};
 use quorate_core::{contract::Write, random::Rng, types::NodeId};
 use quorate_net::storage::{Identity, MemoryDisk, StorageOptions, directory};
 use std::{collections::BTreeMap, sync::Arc};
@@ -56,7 +56,7 @@ impl World {
             Ok((_, recovered)) => self.commits.check_recovered(&mut self.ledger, place, &recovered),
             Err(error) => {
                 self.fail(
-                    Rule::DiskContract,
+                    Invariant::DiskContract,
                     format!("node {} could not start after a power loss: {error}", place + 1),
                 );
             }

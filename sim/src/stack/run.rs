@@ -9,9 +9,9 @@ use crate::{
     common::{endpoint::Endpoint, panics::take_panic},
     machines::tapes::Tapes,
     metrics::reached_marks,
-    oracle::{Rule, Violation},
-    plan::{FullPlan, Plan},
-    record::outcome::{FullOutcome, Outcome, Sink},
+    oracle::{Invariant, InvariantViolation},
+    plan::{Plan, RunPlan},
+    record::outcome::{Outcome, RunOutcome, Sink},
 };
 use madsim::runtime::{Handle, Runtime};
 use std::{
@@ -31,7 +31,7 @@ pub const MEMORY_LEFT: &str = "a run left memory behind";
 /// records each run of each master.
 #[must_use]
 pub fn run_plan(plan: &Plan, log: Option<Sink>, verbose: bool, tapes: Option<Tapes>) -> Outcome {
-    run_bounded(&plan.clone().into(), log, verbose, tapes, u64::MAX).0.released
+    run_bounded(&plan.clone().into(), log, verbose, tapes, u64::MAX).0.into()
 }
 
 /// Runs a plan. `None`: it has more events than this, such as writes, answers and elections. Activity without events
@@ -39,17 +39,17 @@ pub fn run_plan(plan: &Plan, log: Option<Sink>, verbose: bool, tapes: Option<Tap
 #[must_use]
 pub fn run_within(plan: &Plan, events_max: u64) -> Option<Outcome> {
     let (outcome, over_bound) = run_bounded(&plan.clone().into(), None, false, None, events_max);
-    (!over_bound).then_some(outcome.released)
+    (!over_bound).then(|| outcome.into())
 }
 
-/// Runs a full plan. Also returns whether the run had too many events.
+/// Runs a plan. Also returns whether the run had too many events.
 pub(crate) fn run_bounded(
-    plan: &FullPlan,
+    plan: &RunPlan,
     log: Option<Sink>,
     verbose: bool,
     tapes: Option<Tapes>,
     events_max: u64,
-) -> (FullOutcome, bool) {
+) -> (RunOutcome, bool) {
     let seed = plan.seed();
     let plan = plan.clone();
     let shared = Arc::new(OnceLock::new());
@@ -68,11 +68,11 @@ pub(crate) fn run_bounded(
         let over_bound = kept.get().is_some_and(|world| Simulation::after(world).over_bound);
         let marks = reached_marks::take();
         let mut outcome = outcome(&kept, text);
-        outcome.released.marks = marks;
+        outcome.marks = marks;
         if let Some(world) = kept.get()
             && !free(runtime, world, ended.is_ok())
         {
-            outcome.released.counts.insert(MEMORY_LEFT, 1);
+            outcome.counts.insert(MEMORY_LEFT, 1);
         }
         (outcome, over_bound)
     });
@@ -123,17 +123,15 @@ impl tracing_subscriber::fmt::time::FormatTime for SimulatedTime {
     }
 }
 
-fn outcome(shared: &OnceLock<Arc<Mutex<World>>>, panicked: Option<String>) -> FullOutcome {
-    let mut outcome = Outcome::default();
-    let mut violation = None;
+fn outcome(shared: &OnceLock<Arc<Mutex<World>>>, panicked: Option<String>) -> RunOutcome {
+    let mut outcome = RunOutcome::default();
     if let Some(world) = shared.get() {
         let mut world = Simulation::after(world);
         if let Some(text) = &panicked {
-            world.fail(Rule::Panic, text.clone());
+            world.fail(Invariant::Panic, text.clone());
         }
-        violation = world.ledger.full_violation();
-        outcome = Outcome {
-            violation: world.ledger.violation.clone(),
+        outcome = RunOutcome {
+            violation: world.ledger.first_violation(),
             hash: world.hash(),
             time: world.time(),
             events: world.events,
@@ -142,15 +140,18 @@ fn outcome(shared: &OnceLock<Arc<Mutex<World>>>, panicked: Option<String>) -> Fu
             looked: world.ledger.looked(),
             counts: world.counts.clone(),
             excused: world.excused.clone(),
-            ..Outcome::default()
+            ..RunOutcome::default()
         };
     }
     if let (Some(message), None) = (panicked, &outcome.violation) {
-        outcome.violation =
-            Some(Violation { rule: Rule::Panic, message, time: outcome.time, step: outcome.events });
-        return outcome.into();
+        outcome.violation = Some(InvariantViolation {
+            rule: Invariant::Panic,
+            message,
+            time: outcome.time,
+            step: outcome.events,
+        });
     }
-    FullOutcome { released: outcome, violation }
+    outcome
 }
 
 /// The whole run: starts the machines, runs faults and workload, and then settles the cluster.

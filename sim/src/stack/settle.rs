@@ -3,7 +3,7 @@
 
 use super::{MILLISECOND, SimulatedClient, Simulation, World, damage::findings, history::open_jobs};
 use crate::{
-    oracle::{Rule, reading::job_ended},
+    oracle::{Invariant, reading::job_ended},
     plan::{ClientPlan, CorePlan, founders::CLUSTER},
     world::recoverable::{AvailableMachines, CoreMaster, kept_out, recoverable},
 };
@@ -62,7 +62,7 @@ impl Simulation {
             let still = apart.is_none() && busy == 0 && idle.is_none() && changing.is_none();
             if open.is_empty() && still && self.world().begun() {
                 let mut world = self.world();
-                world.ledger.hold(Rule::Liveness, true, String::new);
+                world.ledger.check(Invariant::Liveness, true, String::new);
                 world.event("", "whole", || "every job has ended, all masters agree".to_owned());
                 return;
             }
@@ -80,7 +80,7 @@ impl Simulation {
                      executors: {idle:?}; members: {changing:?}",
                     since / MILLISECOND
                 );
-                return world.fail(Rule::Liveness, message);
+                return world.fail(Invariant::Liveness, message);
             }
             if since / MILLISECOND >= canceled {
                 canceled += CANCEL_EVERY_MS;
@@ -115,7 +115,7 @@ impl Simulation {
             if is_due && self.take_down(place, false).await {
                 let disk: Arc<dyn Disk> = self.world().masters[place].disk.clone();
                 if let Err(error) = assume_torn(&disk, false) {
-                    self.world().fail(Rule::DiskContract, format!("node {}: {error}", place + 1));
+                    self.world().fail(Invariant::DiskContract, format!("node {}: {error}", place + 1));
                 }
                 self.world().count("an operator assumes a torn write");
                 self.bring_up(place);
@@ -154,13 +154,13 @@ impl Simulation {
                     let rotten = world.masters[place].troubles.rotten;
                     let found = findings(&log.snapshots());
                     let well = found.as_ref().is_ok_and(Vec::is_empty);
-                    world.ledger.hold(Rule::DiskContract, rotten || well, || {
+                    world.ledger.check(Invariant::DiskContract, rotten || well, || {
                         format!("node {}: a scrub finds {found:?}", place + 1)
                     });
                 }
                 Err(_) if world.masters[place].troubles.rotten => {}
                 Err(error) => {
-                    world.fail(Rule::DiskContract, format!("node {} cannot start: {error}", place + 1));
+                    world.fail(Invariant::DiskContract, format!("node {} cannot start: {error}", place + 1));
                 }
             }
         }

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     common::etcd_keys::span,
-    oracle::{Rule, watches::Subscription},
+    oracle::{Invariant, watches::Subscription},
     plan::{Operation, ServiceStep},
 };
 use futures::{StreamExt as _, TryStreamExt as _};
@@ -152,7 +152,7 @@ impl Simulation {
             let mut world = self.world();
             let known = holder(&world.commits.reference.etcd, revision);
 
-            world.ledger.hold(Rule::LockHeld, told.kv == known && revision > last, || {
+            world.ledger.check(Invariant::LockHeld, told.kv == known && revision > last, || {
                 format!(
                     "after revision {last}, an observer is told {told:?}; the oldest contender is {known:?}"
                 )
@@ -170,7 +170,9 @@ impl Simulation {
 
         let mut world = self.world();
         let missing = world.missing_event();
-        world.ledger.hold(Rule::WatchReliable, missing.is_none(), || missing.clone().unwrap_or_default());
+        world
+            .ledger
+            .check(Invariant::WatchReliable, missing.is_none(), || missing.clone().unwrap_or_default());
     }
 }
 
@@ -189,7 +191,7 @@ impl World {
                 subscription.ends_as_compacted(&mut self.ledger, keys);
             }
             Err(ClientError::Refused { code: pb::RefusalCode::Invalid, message }) => {
-                self.fail(Rule::WatchResumable, format!("a valid watch is refused: {message}"));
+                self.fail(Invariant::WatchResumable, format!("a valid watch is refused: {message}"));
             }
             Err(_) => self.count("a watch found no master"),
         }

@@ -5,18 +5,18 @@ use super::{Simulation, World};
 use crate::{
     common::random::{Purpose, within},
     machines::tapes::Tapes,
-    oracle::Rule,
+    oracle::Invariant,
     plan::ServiceStep,
 };
 use quorate_core::{
     Input, Output,
-    contract::{FullInput, FullOutput},
+    contract::{NodeInput, NodeOutput},
     tape::{Replay, StartRef, Tape, TapeWriter},
     types::Now,
 };
 use quorate_net::{
     rt::lock,
-    tape::{Recorder, Recording, TapeSource, record_full},
+    tape::{Recorder, Recording, TapeSource, start_recording},
 };
 use std::{
     io::{self, Write},
@@ -62,8 +62,8 @@ impl RecordedTape {
             Err(error) => return Err(error.to_string()),
         };
         let mut replay = Replay::begin(&tape).map_err(|_| "the outputs of its start differ")?;
-        while let Some(step) = tape.next_full_step().map_err(|error| error.to_string())? {
-            replay.take_full(&step).map_err(|it| format!("the outputs of step {} differ", it.step))?;
+        while let Some(step) = tape.read_step().map_err(|error| error.to_string())? {
+            replay.replay_step(&step).map_err(|it| format!("the outputs of step {} differ", it.step))?;
         }
         Ok(replay.node().state().index().0)
     }
@@ -84,13 +84,13 @@ impl TapeSource for Sources {
 
         if let Some(tape) = self.planned {
             let limit = tape.limit;
-            let (recorder, written) = record_full(Box::new(tape), "tape".into(), limit, start)?;
+            let (recorder, written) = start_recording(Box::new(tape), "tape".into(), limit, start)?;
             recorders.0.push(recorder);
             finished = written;
         }
         // Written directly: the shipped recorder's thread is a task here, which would change the run.
         if let Some((tapes, place, run)) = self.wanted {
-            recorders.0.push(Box::new(TapeWriter::begin_full(tapes.sink(place, run), start)));
+            recorders.0.push(Box::new(TapeWriter::start(tapes.sink(place, run), start)));
         }
         Ok((Box::new(recorders), finished))
     }
@@ -112,11 +112,11 @@ impl Recorder for Recorders {
         self.0.iter_mut().for_each(|recorder| recorder.output(output));
     }
 
-    fn full_input(&mut self, now: Now, input: &FullInput, fed: bool) {
+    fn full_input(&mut self, now: Now, input: &NodeInput, fed: bool) {
         self.0.iter_mut().for_each(|recorder| recorder.full_input(now, input, fed));
     }
 
-    fn full_output(&mut self, output: &FullOutput) {
+    fn full_output(&mut self, output: &NodeOutput) {
         self.0.iter_mut().for_each(|recorder| recorder.full_output(output));
     }
 
@@ -167,13 +167,17 @@ impl Simulation {
             let due = due_before.min(world.due_on(tape));
             let replayed = tape.replay();
 
-            world.ledger.hold(Rule::TapeReplays, replayed.as_ref().is_ok_and(|index| *index >= due), || {
-                format!(
-                    "node {}, run {}: its tape gives {replayed:?}; it had applied {due}",
-                    tape.place + 1,
-                    tape.run
-                )
-            });
+            world.ledger.check(
+                Invariant::TapeReplays,
+                replayed.as_ref().is_ok_and(|index| *index >= due),
+                || {
+                    format!(
+                        "node {}, run {}: its tape gives {replayed:?}; it had applied {due}",
+                        tape.place + 1,
+                        tape.run
+                    )
+                },
+            );
         }
     }
 }

@@ -34,9 +34,9 @@ impl ActionRequest {
         let request = match *action {
             ActionKind::Define { step, luck, .. } => define(jobs::request(step, luck), luck),
             ActionKind::PlanJob { step, luck, .. } => plan(jobs::request(step, luck), luck),
-            ActionKind::EditJob { edit, luck, .. } => Request::Released(begin_edit(edit, luck)),
-            ActionKind::DatabaseTask { .. } => Request::Released(operator::database_source()),
-            ActionKind::Skip { .. } => Request::Released(pb::ListSourcesRequest::default().into()),
+            ActionKind::EditJob { edit, luck, .. } => Request::V1(begin_edit(edit, luck)),
+            ActionKind::DatabaseTask { .. } => Request::V1(operator::database_source()),
+            ActionKind::Skip { .. } => Request::V1(pb::ListSourcesRequest::default().into()),
             ActionKind::Rare { request, luck, .. } => rare_requests::first(request, luck),
             ActionKind::Deploy { site, step, luck, .. } => website::request(site, step, luck),
             ActionKind::Tls { .. }
@@ -66,8 +66,8 @@ impl ActionRequest {
     /// Whether the request needs a session.
     pub(crate) fn is_change(&self) -> bool {
         match &self.request {
-            Request::Released(ask) => ask.clone().id_field_mut().is_some(),
-            Request::Added(added) => added.id_field().is_some(),
+            Request::V1(ask) => ask.clone().id_field_mut().is_some(),
+            Request::V2(added) => added.id_field().is_some(),
         }
     }
 
@@ -80,9 +80,9 @@ impl ActionRequest {
             (&ActionKind::EditJob { edit, luck, .. }, Body::Job(status)) => {
                 edited(edit, luck, status, &tail)?
             }
-            (&ActionKind::DatabaseTask { luck, .. }, _) => Request::Released(operator::database_task(luck)),
+            (&ActionKind::DatabaseTask { luck, .. }, _) => Request::V1(operator::database_task(luck)),
             (&ActionKind::Skip { luck, .. }, Body::ListSources(list)) => {
-                Request::Added(operator::skip(luck, list, &tail)?.into())
+                Request::V2(operator::skip(luck, list, &tail)?.into())
             }
             (&ActionKind::Rare { request, luck, .. }, answer) => {
                 rare_requests::second(request, luck, answer)?
@@ -138,7 +138,7 @@ fn apply(id: String, definition: v2::JobDefinition) -> Request {
     let mut request = v2::ApplyJobRequest::default();
     request.id = id;
     request.definition = Some(definition);
-    Request::Added(request.into())
+    Request::V2(request.into())
 }
 
 /// The same in `quorate.v2`, if the request applies a job.
@@ -147,25 +147,23 @@ fn define(ask: Ask, luck: u32) -> Request {
         Ask::ApplyJob(pb::ApplyJobRequest { id, specification: Some(job), .. }) => {
             apply(id, definition(job, luck))
         }
-        other => Request::Released(other),
+        other => Request::V1(other),
     }
 }
 
 /// The plan for a request, if that applies a job.
 fn plan(ask: Ask, luck: u32) -> Request {
     let Ask::ApplyJob(pb::ApplyJobRequest { id, specification: Some(job), .. }) = ask else {
-        return Request::Released(ask);
+        return Request::V1(ask);
     };
     if luck.is_multiple_of(3) {
-        return Request::Released(
-            pb::PlanJobRequest { id, specification: Some(job), with: Vec::new() }.into(),
-        );
+        return Request::V1(pb::PlanJobRequest { id, specification: Some(job), with: Vec::new() }.into());
     }
 
     let mut request = v2::PlanJobRequest::default();
     request.id = id;
     request.definition = Some(definition(job, luck));
-    Request::Added(request.into())
+    Request::V2(request.into())
 }
 
 fn begin_edit(edit: JobEdit, luck: u32) -> Ask {
@@ -195,10 +193,10 @@ fn edited(edit: JobEdit, luck: u32, status: &pb::JobStatus, tail: &v2::ReplyTail
             job.environment = vec![pb::Pair { name: "COLOR".into(), value: "gray".into() }];
 
             let request = pb::ApplyJobRequest { id, specification: Some(job), ..Default::default() };
-            return Some(Request::Released(request.into()));
+            return Some(Request::V1(request.into()));
         }
         JobEdit::Remove => {
-            return Some(Request::Released(pb::DeleteJobRequest { request_id: None, id }.into()));
+            return Some(Request::V1(pb::DeleteJobRequest { request_id: None, id }.into()));
         }
         JobEdit::List => return None,
     }

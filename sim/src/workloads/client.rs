@@ -7,10 +7,14 @@ use crate::{
     common::{
         event::Event,
         fixtures::caller,
-        outline,
+        v1_form,
         wire::{Answer, Request},
     },
-    oracle::{Ledger, reading::is_denial, register::Recorded},
+    oracle::{
+        Ledger,
+        reading::{RequestView, is_denial},
+        register::Recorded,
+    },
     plan::{ClientPlan, InvalidRequest, Look, MigrationStep, Operation},
     workloads::{
         actions::ActionRequest,
@@ -67,8 +71,8 @@ pub struct Client {
     pub(crate) action_requests: VecDeque<(ActionRequest, u8)>,
     /// The action request in progress, if there is one.
     action_request: Option<ActionRequest>,
-    /// The request in progress, if it is of `quorate.v2`. That of [`busy`](Self::busy) is then its outline.
-    pub(crate) added: Option<v2::AddedRequest>,
+    /// The request in progress, if it is of `quorate.v2`. [`busy`](Self::busy) then holds its form in `quorate.v1`.
+    pub(crate) v2_request: Option<v2::AddedRequest>,
     /// Who it has logged in as, by the last try before that.
     callers: BTreeMap<u64, Arc<pb::Caller>>,
     session: Option<u64>,
@@ -103,7 +107,7 @@ impl Client {
             outcomes: BTreeMap::new(),
             action_requests: VecDeque::new(),
             action_request: None,
-            added: None,
+            v2_request: None,
             callers: BTreeMap::new(),
             session: None,
             sequence: 0,
@@ -165,9 +169,12 @@ impl Client {
                 self.wrong = Some(which);
                 return Ok(invalid_requests::request(which, id));
             }
-            if let Some(ask) = self.request(&operation) {
-                self.request_builder.asks(&ask);
-                return Ok(wrap(ask));
+            if let Some(request) = self.request(&operation) {
+                let request = self.prepare(request);
+                if let Some(ask) = &request.body {
+                    self.request_builder.asks(ask);
+                }
+                return Ok(request);
             }
         }
     }
@@ -184,19 +191,33 @@ impl Client {
         }
 
         let (action_request, target) = self.action_requests.pop_front()?;
-        let ask = self.outlined(action_request.request.clone())?;
+        let request = self.prepare(action_request.request.clone());
         self.wrong = None;
         self.target = target;
         self.action_request = Some(action_request);
-        Some(wrap(self.with_id(ask)))
+        Some(request)
     }
 
-    /// The request itself, or else its outline. An added request is kept, to be sent in the place of that.
-    fn outlined(&mut self, request: Request) -> Option<Ask> {
-        match request {
-            Request::Released(ask) => Some(ask),
-            Request::Added(added) => outline::of_request(self.added.insert(added)).body,
+    /// Gives a change its request id. A request of `quorate.v2` is kept for sending, and its form in
+    /// `quorate.v1` is returned.
+    fn prepare(&mut self, mut request: Request) -> pb::ClientRequest {
+        let id_field = match &mut request {
+            Request::V1(ask) => ask.id_field_mut(),
+            Request::V2(request) => request.id_field_mut(),
+        };
+        if let Some(id) = id_field {
+            *id = self.id();
         }
+
+        match request {
+            Request::V1(ask) => wrap(ask),
+            Request::V2(request) => v1_form::of_request(self.v2_request.insert(request)),
+        }
+    }
+
+    /// The request of the operation in progress.
+    pub(crate) fn view<'a>(&'a self, busy: &'a Busy) -> RequestView<'a> {
+        RequestView { v1: &busy.request, v2: self.v2_request.as_ref() }
     }
 
     /// Queues the action's follow-up request, if the response calls for one, for the next master.
@@ -213,7 +234,7 @@ impl Client {
 
     /// The order in progress, if the request is one.
     pub(crate) fn order(&self) -> Option<&v2::SkipRequest> {
-        if let v2::added_request::Body::Skip(skip) = self.added.as_ref()?.body.as_ref()? {
+        if let v2::added_request::Body::Skip(skip) = self.v2_request.as_ref()?.body.as_ref()? {
             Some(skip)
         } else {
             None
@@ -247,20 +268,15 @@ impl Client {
         Some(pb::RequestId { session, sequence: self.sequence, lowest_open })
     }
 
-    fn request(&mut self, operation: &Operation) -> Option<Ask> {
-        let ask = self.ask(operation)?;
-        Some(self.with_id(ask))
-    }
-
-    /// Gives a change its request id, and so the added request for which it stands.
-    fn with_id(&mut self, mut ask: Ask) -> Ask {
-        if let Some(id) = ask.id_field_mut() {
-            *id = self.id();
-            if let Some(own) = self.added.as_mut().and_then(v2::AddedRequest::id_field_mut) {
-                *own = *id;
-            }
+    fn request(&mut self, operation: &Operation) -> Option<Request> {
+        if let Operation::Migrate { step, luck } = operation {
+            return self.request_builder.migration().request(self.place, *step, *luck);
         }
-        ask
+
+        Some(match self.ask(operation)? {
+            Ask::Keys(call) if let Some(batch) = v1_form::put_batch(&call) => Request::V2(batch.into()),
+            ask => Request::V1(ask),
+        })
     }
 
     fn ask(&mut self, operation: &Operation) -> Option<Ask> {
@@ -281,10 +297,6 @@ impl Client {
                 ..pb::ListRequest::default()
             }),
             Operation::Declare { step, luck } => crate::workloads::jobs::request(*step, *luck),
-            Operation::Migrate { step, luck } => {
-                let request = self.request_builder.migration().request(self.place, *step, *luck)?;
-                self.outlined(request)?
-            }
             Operation::Elect { step, luck } => {
                 self.request_builder.election().request(self.place, *step, *luck)?
             }
@@ -348,12 +360,7 @@ impl Client {
             Operation::CloseSession {} => {
                 Ask::CloseSession(pb::CloseSessionRequest { session: self.session.take()? })
             }
-            _ => match self.request_builder.request(operation)? {
-                Ask::Keys(call) if let Some(batch) = outline::put_batch(&call) => {
-                    self.outlined(Request::Added(batch.into()))?
-                }
-                ask => ask,
-            },
+            _ => self.request_builder.request(operation)?,
         })
     }
 
@@ -407,7 +414,7 @@ impl Client {
     pub fn finish(&mut self, now: u64, reply: Option<&pb::ClientReply>) {
         let Some(busy) = self.busy.take() else { return };
         self.action_request = None;
-        self.added = None;
+        self.v2_request = None;
         self.attempt += 1;
         self.index = self.index.max(reply.map_or(0, |reply| reply.index));
         let outcome = match reply.and_then(|reply| reply.body.as_ref()) {

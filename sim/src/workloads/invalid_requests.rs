@@ -69,7 +69,7 @@ pub const fn code(which: InvalidRequest) -> RefusalCode {
 mod tests {
     use super::*;
     use prost::Message;
-    use quorate_core::{command::Command, config::LeaseTimes};
+    use quorate_core::{command::LogCommand, config::LeaseTimes};
 
     #[test]
     fn each_is_wrong_in_its_own_way() {
@@ -78,7 +78,7 @@ mod tests {
         for which in InvalidRequest::ALL {
             let request = request(which, id);
             assert_eq!(request.encoded_len() > REQUEST_BYTES, which == InvalidRequest::Size, "{which:?}");
-            match Command::from_request(&request, &LeaseTimes::default()) {
+            match LogCommand::from_v1(&request, &LeaseTimes::default()) {
                 Err(refusal) => {
                     assert_eq!(refusal.code(), RefusalCode::Invalid);
                     assert!(messages.insert(refusal.message.clone()), "{which:?}: {}", refusal.message);

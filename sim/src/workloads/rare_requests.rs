@@ -30,7 +30,7 @@ const QUOTAS: [u64; 2] = [1, 1 << 40];
 pub(crate) fn first(request: RareRequest, luck: u32) -> Request {
     let draws = &mut Rng::new(luck.into(), 3);
 
-    Request::Released(match request {
+    Request::V1(match request {
         RareRequest::ReadJobs => read_jobs(draws),
         RareRequest::ReadCatalog => read_catalog(draws),
         RareRequest::ReadSources => read_sources(draws),
@@ -92,7 +92,7 @@ pub(crate) fn first(request: RareRequest, luck: u32) -> Request {
 pub(crate) fn second(request: RareRequest, luck: u32, answer: &Body) -> Option<Request> {
     let draws = &mut Rng::new(luck.into(), 4);
 
-    Some(Request::Added(match request {
+    Some(Request::V2(match request {
         RareRequest::Defragment => v2::FreeCompactedRequest::default().into(),
         RareRequest::ReadMaster => v2::NoteBackupRequest::default().into(),
         RareRequest::Users => {
@@ -103,7 +103,7 @@ pub(crate) fn second(request: RareRequest, luck: u32, answer: &Body) -> Option<R
             let id = pick(draws, &SERVICES).to_owned();
             message!(v2::GetVersionRequest { id: id, version: draws.range(1, 3) as u32 }).into()
         }
-        _ => return released_second(draws, request, luck, answer).map(Request::Released),
+        _ => return released_second(draws, request, luck, answer).map(Request::V1),
     }))
 }
 
@@ -340,8 +340,8 @@ fn job(draws: &mut Rng, step: JobStep, luck: u32) -> Request {
     };
 
     match request.to_released() {
-        Ok(Some(pb::ClientRequest { body: Some(ask) })) if one_in(draws, 2) => Request::Released(ask),
-        _ => Request::Added(request),
+        Ok(Some(pb::ClientRequest { body: Some(ask) })) if one_in(draws, 2) => Request::V1(ask),
+        _ => Request::V2(request),
     }
 }
 

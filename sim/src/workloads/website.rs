@@ -23,7 +23,7 @@ pub(crate) fn request(site: Site, step: SiteStep, luck: u32) -> Request {
     let (id, definition) = match step {
         SiteStep::Restart => {
             let action = pb::JobAction::Restart.into();
-            return Request::Released(
+            return Request::V1(
                 pb::ControlJobRequest { id: SITE_SERVICE.to_owned(), action, ..Default::default() }.into(),
             );
         }
@@ -48,11 +48,11 @@ pub(crate) fn request(site: Site, step: SiteStep, luck: u32) -> Request {
     let mut request = v2::ApplyJobRequest::default();
     id.clone_into(&mut request.id);
     request.definition = Some(definition);
-    Request::Added(request.into())
+    Request::V2(request.into())
 }
 
 fn registry(change: Change) -> Request {
-    Request::Released(pb::ChangeRegistryRequest { request_id: None, change: Some(change) }.into())
+    Request::V1(pb::ChangeRegistryRequest { request_id: None, change: Some(change) }.into())
 }
 
 fn preemptible(mut job: v2::JobDefinition, priority: i32) -> v2::JobDefinition {

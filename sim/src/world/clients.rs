@@ -11,7 +11,7 @@ use crate::{
     },
     metrics::marks::SimMark,
     oracle::{
-        Rule, answers,
+        Invariant, answers,
         definitions::needs_v2,
         reading::{brief, refusal, request_id},
     },
@@ -22,7 +22,7 @@ use bytes::Bytes;
 use quorate_core::{level::V2_LEVEL, types::Index};
 use quorate_proto::{
     v1::{self as pb, RefusalCode, client_reply::Body, client_request::Body as Ask},
-    v2::{self, added_request::Body as Added},
+    v2::{self, added_request::Body as AskV2},
 };
 
 impl World {
@@ -98,9 +98,9 @@ impl World {
         busy.attempts += 1;
         let attempt = client.attempt;
         let to = client.target;
-        let bytes = wire::encode(&*busy.request, client.added.as_ref());
+        let bytes = wire::encode(&*busy.request, client.v2_request.as_ref());
         let text = watched
-            .then(|| client.added.as_ref().map_or_else(|| brief(&busy.request), describe::added_request));
+            .then(|| client.v2_request.as_ref().map_or_else(|| brief(&busy.request), describe::v2_request));
         let limit = self.time + client.plan.timeout_ms * MILLISECOND;
         self.mark(40, place, attempt, &bytes);
         self.line(Endpoint::Client(place), "ask", || format!("-> {} {}", to + 1, text.unwrap_or_default()));
@@ -202,7 +202,7 @@ impl World {
         let done = id.and_then(|id| oracles.reference.requests.get(&(id.session, id.sequence)));
         let code = reply.map(|reply| refusal(reply).map(pb::Refusal::code));
         let right = code.is_none_or(|code| code == Some(invalid_requests::code(which)));
-        self.ledger.hold(Rule::WrongRefused, right && done.is_none(), || {
+        self.ledger.check(Invariant::WrongRefused, right && done.is_none(), || {
             format!(
                 "client {place} asked for what is wrong ({which:?}), and got {code:?}; the log says {done:?}"
             )
@@ -249,7 +249,7 @@ impl World {
             return;
         }
         let Ok(answer) = reply.map(Answer::decode).transpose() else {
-            return self.ledger.fail(Rule::Contract, "an answer does not decode".to_owned());
+            return self.ledger.report(Invariant::Contract, "an answer does not decode".to_owned());
         };
         let Some(answer) = answer else { return self.client_failed(place, None) };
         let reply = &answer.reply;
@@ -285,19 +285,20 @@ impl World {
         let ledger = &mut self.ledger;
         let reply = &answer.reply;
 
+        let request = client.view(busy);
         let floor = oracles.answers.floor_of(ledger, place, busy, reply);
-        oracles.answers.answered_with(
+        oracles.answers.check_answer(
             ledger,
             &oracles.consensus,
             &oracles.reference,
-            &busy.request,
+            request,
             floor,
             (reply, answer.reason),
         );
         if let Some(caller) = client.caller(client.attempt).or(self.root.as_ref()) {
-            oracles.reference.told(ledger, caller, &busy.request, reply);
+            oracles.reference.check_caller(ledger, caller, request, reply);
         }
-        oracles.reference.definitions.answered(ledger, (&busy.request, client.added.as_ref()), answer);
+        oracles.reference.definitions.answered(ledger, request, answer);
 
         let Some(body) = &reply.body else { return };
         oracles.timestamps.check_entries(ledger, &oracles.reference, busy.call, body, Index(reply.index));
@@ -305,7 +306,7 @@ impl World {
             oracles.reference.sources.assigned(ledger, body);
             // An older worker, which asks in `quorate.v1`, is told no orders.
             if let Some(tail) = &answer.tail
-                && client.added.is_some()
+                && client.v2_request.is_some()
             {
                 oracles.reference.sources.ordered(ledger, body, tail);
             }
@@ -319,12 +320,12 @@ impl World {
     fn check_taken(&mut self, place: u8, reply: &pb::ClientReply) {
         let client = &self.clients[usize::from(place)];
         let (Some(busy), Some(oracles), None) = (&client.busy, &self.oracles, client.wrong) else { return };
-        if client.added.as_ref().is_some_and(|request| self.store.is_wrong(request)) {
+        if client.v2_request.as_ref().is_some_and(|request| self.store.is_wrong(request)) {
             return;
         }
 
         let lacks_level = || {
-            let needs_v2 = client.added.as_ref().is_some_and(has_no_released_form);
+            let needs_v2 = client.v2_request.as_ref().is_some_and(needs_v2_request);
             let needed = if needs_v2 { V2_LEVEL } else { answers::level_needed(&busy.request) };
             match reply.index {
                 0 => {
@@ -334,7 +335,7 @@ impl World {
                 index => oracles.reference.write_level_at(Index(index)) < needed,
             }
         };
-        answers::taken_unless(&mut self.ledger, &busy.request, reply, lacks_level);
+        answers::taken_unless(&mut self.ledger, client.view(busy), reply, lacks_level);
     }
 
     /// Ends the operation in progress with an answer after which its client does not try again.
@@ -370,11 +371,11 @@ impl World {
 }
 
 /// Whether no request of `quorate.v1` can stand for this one.
-fn has_no_released_form(request: &v2::AddedRequest) -> bool {
+fn needs_v2_request(request: &v2::AddedRequest) -> bool {
     match &request.body {
         Some(
-            Added::ApplyJob(v2::ApplyJobRequest { definition, .. })
-            | Added::PlanJob(v2::PlanJobRequest { definition, .. }),
+            AskV2::ApplyJob(v2::ApplyJobRequest { definition, .. })
+            | AskV2::PlanJob(v2::PlanJobRequest { definition, .. }),
         ) => definition.as_ref().is_some_and(needs_v2),
         _ => matches!(request.to_released(), Ok(None)),
     }

@@ -25,7 +25,7 @@ impl World {
         self.keep_entries();
 
         let logs = core::mem::take(&mut self.committed);
-        (self.end().released, logs)
+        (self.end().into(), logs)
     }
 
     /// A cluster is given up, and another begins with this state.

@@ -1,10 +1,10 @@
 //! Describes events as lines for the log.
 
 use crate::{
-    common::{outline, wire::Answer},
+    common::{v1_form, wire::Answer},
     plan::MessageKind,
 };
-use quorate_core::{FullInput, Input, contract::Write};
+use quorate_core::{Input, NodeInput, contract::Write};
 use quorate_proto::{
     v1::{self as pb, client_reply, envelope::Body, executor_call},
     v2,
@@ -51,13 +51,19 @@ pub(crate) fn envelope(envelope: &pb::Envelope) -> String {
     format!("term {} {what}", envelope.term)
 }
 
-/// A message of either package. With `added`, `released` is its outline.
-pub(super) fn either_envelope(released: &pb::Envelope, added: Option<&v2::Envelope>) -> String {
-    if added.is_some_and(|it| matches!(it.body, Some(v2::envelope::Body::History(_)))) {
+/// A message of either package. With `in_v2`, `released` is its form in `quorate.v1`.
+pub(super) fn either_envelope(released: &pb::Envelope, in_v2: Option<&v2::Envelope>) -> String {
+    if in_v2.is_some_and(|it| matches!(it.body, Some(v2::envelope::Body::History(_)))) {
         return "history".to_owned();
     }
 
-    let package = if added.is_some() { " (v2)" } else { "" };
+    if let Some(v2::envelope::Body::Forward(forward)) = in_v2.and_then(|it| it.body.as_ref())
+        && let Some(request) = &forward.request
+    {
+        return format!("term {} forward {}: {}", released.term, forward.id, v2_request(request));
+    }
+
+    let package = if in_v2.is_some() { " (v2)" } else { "" };
     format!("{}{package}", envelope(released))
 }
 
@@ -117,30 +123,30 @@ pub(super) fn input(input: &Input) -> String {
 }
 
 /// Like [`input`], for any input.
-pub(crate) fn full_input(full: &FullInput) -> String {
+pub(crate) fn node_input(full: &NodeInput) -> String {
     match full {
-        FullInput::Released(released) => input(released),
-        FullInput::Peer(envelope) if matches!(envelope.body, Some(v2::envelope::Body::ForwardReply(_))) => {
-            format!("{} (v2)", input(&outline::of_input(full)))
+        NodeInput::Released(released) => input(released),
+        NodeInput::Peer(envelope) if matches!(envelope.body, Some(v2::envelope::Body::ForwardReply(_))) => {
+            format!("{} (v2)", input(&v1_form::of_input(full)))
         }
-        // Not by its outline: the tape of a real master may hold an invalid request, which has none.
-        FullInput::Peer(envelope) if let Some(v2::envelope::Body::Forward(forward)) = &envelope.body => {
+        // Not by its form in `quorate.v1`: the tape of a real master may hold an invalid request, which has none.
+        NodeInput::Peer(envelope) if let Some(v2::envelope::Body::Forward(forward)) = &envelope.body => {
             let from = envelope.head.as_ref().map_or(0, |head| head.from);
-            let request = forward.request.as_ref().map_or_else(|| "nothing".to_owned(), added_request);
+            let request = forward.request.as_ref().map_or_else(|| "nothing".to_owned(), v2_request);
             format!("<- {from} forward {}: {request}", forward.id)
         }
-        FullInput::Request(key, _, request) => format!("request {key}: {}", added_request(request)),
+        NodeInput::Request(key, _, request) => format!("request {key}: {}", v2_request(request)),
         other => format!("{other:?}"),
     }
 }
 
 /// A request of `quorate.v2`.
-pub(super) fn added_request(request: &v2::AddedRequest) -> String {
-    use v2::added_request::Body as Added;
+pub(super) fn v2_request(request: &v2::AddedRequest) -> String {
+    use v2::added_request::Body as AskV2;
 
     match &request.body {
-        Some(Added::Heartbeat(_)) => {
-            format!("{} (v2)", crate::oracle::reading::brief(&outline::of_request(request)))
+        Some(AskV2::Heartbeat(_)) => {
+            format!("{} (v2)", crate::oracle::reading::brief(&v1_form::of_request(request)))
         }
         other => format!("{other:?}"),
     }

@@ -10,7 +10,7 @@ use crate::{
     },
     machines::{bookkeeping::ToldDamage, disk::StoredSnapshot, master::Master, value_files::ValueNews},
     metrics::{marks::SimMark, situation::Situation},
-    oracle::Rule,
+    oracle::Invariant,
 };
 use quorate_core::{
     Input,
@@ -50,7 +50,7 @@ impl World {
             oracles.contact.writes(master, master.clock.local(self.time), io);
         }
         if let Some(last) = self.masters[at].disk.waiting.back().map(|last| last.io) {
-            self.ledger.hold(Rule::DiskContract, last < io, || {
+            self.ledger.check(Invariant::DiskContract, last < io, || {
                 format!("node {}: write {io} follows {last}", at + 1)
             });
         }
@@ -120,7 +120,9 @@ impl World {
                         }
                     });
                     if let Err(error) = result {
-                        return self.ledger.fail(Rule::DiskContract, format!("node {}: {error}", place + 1));
+                        return self
+                            .ledger
+                            .report(Invariant::DiskContract, format!("node {}: {error}", place + 1));
                     }
                     Input::WriteDone { io }
                 }
@@ -207,7 +209,7 @@ impl World {
                 return false;
             }
             Err(error) => {
-                self.ledger.fail(Rule::DiskContract, format!("node {}: {error}", at + 1));
+                self.ledger.report(Invariant::DiskContract, format!("node {}: {error}", at + 1));
                 return false;
             }
         };
@@ -290,7 +292,7 @@ impl World {
             let image = &master.disk.image;
             let left = image.damaged.intersection(&told.entries).next();
             let snapshot = told.snapshot.filter(|at| image.damaged_snapshot == Some(*at));
-            self.ledger.hold(Rule::DamageMended, left.is_none() && snapshot.is_none(), || {
+            self.ledger.check(Invariant::DamageMended, left.is_none() && snapshot.is_none(), || {
                 format!(
                     "node {} was told that its disk is damaged; entry {left:?} and snapshot {snapshot:?} still are",
                     master.id

@@ -5,18 +5,18 @@ use crate::{
     common::{
         endpoint::Endpoint,
         event::{Event, Origin},
-        outline,
         random::{Purpose, draw},
+        v1_form,
         wire::{self, Answer, Either},
     },
     machines::executor::{Asked, Executor, Process},
     metrics::marks::SimMark,
-    oracle::{Rule, reading::brief},
+    oracle::{Invariant, reading::brief},
     plan::MessageKind,
 };
 use bytes::Bytes;
 use quorate_core::{
-    agent::{Agent, AgentInput, AgentOutput, FullAgentInput, FullAgentOutput},
+    agent::{Agent, AgentInput, AgentOutput, ExecutorInput, ExecutorOutput},
     types::{AttemptId, CallKey, ExecutorId, Index, LeaseId, RequestKey, Time},
 };
 use quorate_proto::{
@@ -40,7 +40,7 @@ impl World {
         let seed = draw(self.plan.seed, Purpose::AgentSeed, &[u64::from(place), executor.run]);
         executor.target = (seed % self.plan.masters.clocks.len() as u64) as u8;
         let now = executor.clock.now(self.time);
-        let program = if executor.reads_tails { Agent::full } else { Agent::new };
+        let program = if executor.reads_tails { Agent::start } else { Agent::new };
         let mut config = executor.config(&self.plan.executors);
         if self.plan.recovery.is_none() && place % 2 == 1 {
             config.cluster = crate::plan::founders::CLUSTER;
@@ -69,9 +69,9 @@ impl World {
         true
     }
 
-    pub(super) fn step_agent(&mut self, at: usize, input: impl Into<FullAgentInput>) {
+    pub(super) fn step_agent(&mut self, at: usize, input: impl Into<ExecutorInput>) {
         let input = input.into();
-        self.executors[at].woke = matches!(input, FullAgentInput::Released(AgentInput::Deadline));
+        self.executors[at].woke = matches!(input, ExecutorInput::Released(AgentInput::Deadline));
         let executor = &mut self.executors[at];
         let Some(agent) = &mut executor.agent else { return };
         if executor.pauses > 0 {
@@ -80,21 +80,21 @@ impl World {
             }
             return;
         }
-        if matches!(input, FullAgentInput::Released(AgentInput::Shutdown)) {
+        if matches!(input, ExecutorInput::Released(AgentInput::Shutdown)) {
             agent.attempts().for_each(|(attempt, _)| self.availability.doom(&attempt));
         }
         if let Some(oracles) = &mut self.oracles {
-            oracles.agent_rules.takes((at as u8, executor.run), agent, &outline::of_agent_input(&input));
+            oracles.agent_rules.takes((at as u8, executor.run), agent, &v1_form::of_agent_input(&input));
         }
-        agent.step_full(executor.clock.now(self.time), input);
+        agent.process(executor.clock.now(self.time), input);
         self.agent_stepped(at);
     }
 
     pub(super) fn agent_stepped(&mut self, at: usize) {
         let mut answers = Vec::new();
         self.ledger.step += 1;
-        while let Some(output) = self.executors[at].agent.as_mut().and_then(Agent::poll_full) {
-            answers.extend(self.full_agent_output(at, output));
+        while let Some(output) = self.executors[at].agent.as_mut().and_then(Agent::next_output) {
+            answers.extend(self.handle_agent_output(at, output));
         }
         let executor = &self.executors[at];
         if let (Some(oracles), Some(agent)) = (&mut self.oracles, &executor.agent) {
@@ -123,7 +123,7 @@ impl World {
             .attempts()
             .find(|(id, phase)| serves && *phase == pb::AttemptPhase::Running && !self.unleased.contains(id));
         let until = executor.lease_until;
-        self.ledger.hold(Rule::OwnLease, runs.is_none(), || {
+        self.ledger.check(Invariant::OwnLease, runs.is_none(), || {
             format!("machine {at} keeps {runs:?} at {local:?}; its lease lasted until {until:?}")
         });
     }
@@ -172,19 +172,19 @@ impl World {
     }
 
     /// Returns what the machine answers at once.
-    fn full_agent_output(&mut self, at: usize, output: FullAgentOutput) -> Option<FullAgentInput> {
+    fn handle_agent_output(&mut self, at: usize, output: ExecutorOutput) -> Option<ExecutorInput> {
         match output {
-            FullAgentOutput::Released(output) => self.agent_output(at, output),
-            FullAgentOutput::Request { key, request, timeout, .. } => {
-                self.agent_asks(at, (key, timeout), Box::new(outline::of_request(&request)), Some(&request));
+            ExecutorOutput::Released(output) => self.agent_output(at, output),
+            ExecutorOutput::Request { key, request, timeout, .. } => {
+                self.agent_asks(at, (key, timeout), Box::new(v1_form::of_request(&request)), Some(&request));
             }
-            FullAgentOutput::Start { attempt, specification, tail, deadline, .. } => {
+            ExecutorOutput::Start { attempt, specification, tail, deadline, .. } => {
                 self.start_process(at, attempt, (&specification, Some(&tail)), deadline);
             }
-            FullAgentOutput::Fetch { attempt, order, container, .. } => {
+            ExecutorOutput::Fetch { attempt, order, container, .. } => {
                 return Some(self.fetch_image(at, attempt, order, &container.image));
             }
-            FullAgentOutput::Adopt { attempt, deadline, .. } => {
+            ExecutorOutput::Adopt { attempt, deadline, .. } => {
                 if deadline != Time::FAR {
                     self.extend(at, deadline);
                 }
@@ -205,7 +205,7 @@ impl World {
                 let Some((to, run, key)) = self.executors[at].calls.remove(&own) else {
                     return self
                         .ledger
-                        .fail(Rule::Contract, format!("machine {at}: call {own} is answered twice"));
+                        .report(Invariant::Contract, format!("machine {at}: call {own} is answered twice"));
                 };
                 if let Some(oracles) = &mut self.oracles {
                     let who = (place, self.executors[at].run);
@@ -255,7 +255,7 @@ impl World {
             AgentOutput::Forget { attempt } => {
                 self.executors[at].unforgotten.remove(&attempt);
                 let left = self.serials_of(at, &attempt);
-                self.ledger.hold(Rule::Contract, left.is_empty(), || {
+                self.ledger.check(Invariant::Contract, left.is_empty(), || {
                     format!("machine {at} forgets {attempt}, which still runs")
                 });
             }
@@ -285,7 +285,7 @@ impl World {
         }
 
         let now = executor.clock.local(self.time);
-        self.ledger.hold(Rule::GraceKept, now >= kill_from, || {
+        self.ledger.check(Invariant::GraceKept, now >= kill_from, || {
             format!("machine {at} kills process {serial} at {now:?}; it has time until {kill_from:?}")
         });
     }
@@ -296,19 +296,19 @@ impl World {
         executor.processes.iter().filter(|(_, process)| own(process)).map(|(serial, _)| *serial).collect()
     }
 
-    /// With `added`, that is what is sent, and `request` is its outline.
+    /// With `in_v2`, that is what is sent, and `request` is its form in `quorate.v1`.
     fn agent_asks(
         &mut self,
         at: usize,
         (key, timeout): (RequestKey, Duration),
         request: Box<pb::ClientRequest>,
-        added: Option<&v2::AddedRequest>,
+        in_v2: Option<&v2::AddedRequest>,
     ) {
         let place = at as u8;
         let executor = &mut self.executors[at];
         let run = executor.run;
         let to = executor.target;
-        let bytes = wire::encode(&*request, added);
+        let bytes = wire::encode(&*request, in_v2);
         let sent = executor.clock.local(self.time);
         let limit = executor.clock.true_time(sent + timeout).max(self.time + 1);
         self.mark(24, place, key.0, &bytes);
@@ -320,7 +320,7 @@ impl World {
         if kind == MessageKind::AgentHeartbeat {
             let waited = self.executors[at].beats(sent);
             let most = self.plan.executors.heartbeat_ms + LATE_MS;
-            self.ledger.hold(Rule::BeatsOn, waited <= Duration::from_millis(most), || {
+            self.ledger.check(Invariant::BeatsOn, waited <= Duration::from_millis(most), || {
                 format!("machine {at} sends a heartbeat {waited:?} after the last one; {most} ms is the most")
             });
         }
@@ -351,7 +351,7 @@ impl World {
             Some(Ask::DeregisterExecutor(_)) => {
                 let own = |process: &&Process| process.run == executor.run;
                 let left = executor.processes.values().find(own);
-                self.ledger.hold(Rule::LeavesIdle, left.is_none(), || {
+                self.ledger.check(Invariant::LeavesIdle, left.is_none(), || {
                     format!("machine {at} leaves the cluster, and runs {:?}", left.map(|left| &left.attempt))
                 });
             }
@@ -385,7 +385,7 @@ impl World {
         }
         let Some(asked) = executor.asked.remove(&key) else { return self.broker_answered(place, key, reply) };
         let Ok(answer) = reply.map(Answer::decode).transpose() else {
-            return self.ledger.fail(Rule::Contract, "an answer does not decode".to_owned());
+            return self.ledger.report(Invariant::Contract, "an answer does not decode".to_owned());
         };
         let reply = answer.as_ref().map(|answer| &answer.reply);
         let masters = self.plan.masters.clocks.len() as u64;
@@ -404,11 +404,11 @@ impl World {
         self.mark(25, place, key.0, &[u8::from(reply.is_some())]);
         if let (Some(oracles), Some(answer)) = (&mut self.oracles, &answer) {
             // The requests of an agent overlap, so answers have no order.
-            oracles.answers.answered_with(
+            oracles.answers.check_answer(
                 &mut self.ledger,
                 &oracles.consensus,
                 &oracles.reference,
-                &asked.request,
+                (&*asked.request).into(),
                 Index(0),
                 (&answer.reply, answer.reason),
             );
@@ -420,7 +420,7 @@ impl World {
         if self.executors[at].reads_tails {
             self.step_agent(
                 at,
-                FullAgentInput::Reply { key, reply: answer.map(|it| Box::new(it.into_full())) },
+                ExecutorInput::Reply { key, reply: answer.map(|it| Box::new(it.into_reply())) },
             );
         } else {
             self.step_agent(at, AgentInput::Reply { key, reply: answer.map(|it| Box::new(it.reply)) });
@@ -429,17 +429,17 @@ impl World {
 
     pub(super) fn call_arrives(&mut self, to: u8, from: u8, run: u64, key: CallKey, bytes: &Bytes) {
         let at = usize::from(to);
-        let (call, added) = match Either::<pb::ExecutorCall, v2::PreDispatchRequest>::decode(bytes.clone()) {
-            Ok(Either::Released(call)) => (call, None),
-            Ok(Either::Added(added)) => (outline::of_call(&added), Some(added)),
+        let (call, in_v2) = match Either::<pb::ExecutorCall, v2::PreDispatchRequest>::decode(bytes.clone()) {
+            Ok(Either::V1(call)) => (call, None),
+            Ok(Either::V2(in_v2)) => (v1_form::of_call(&in_v2), Some(in_v2)),
             Err(error) => {
-                return self.ledger.fail(Rule::Contract, format!("a call does not decode: {error}"));
+                return self.ledger.report(Invariant::Contract, format!("a call does not decode: {error}"));
             }
         };
 
         // An old program has no service for an added call, which then fails as if nobody listened.
         let executor = &mut self.executors[at];
-        if executor.agent.is_none() || (added.is_some() && !executor.reads_tails) {
+        if executor.agent.is_none() || (in_v2.is_some() && !executor.reads_tails) {
             let times = self.network.send(
                 self.time,
                 Endpoint::Executor(to),
@@ -460,9 +460,9 @@ impl World {
         }
         self.mark(26, to, own.0, bytes);
         self.line(Endpoint::Executor(to), "called", || describe::call(&call));
-        match added {
-            Some(added) => {
-                self.step_agent(at, FullAgentInput::PreDispatch { key: own, request: Box::new(added) });
+        match in_v2 {
+            Some(in_v2) => {
+                self.step_agent(at, ExecutorInput::PreDispatch { key: own, request: Box::new(in_v2) });
             }
             None => self.step_agent(at, AgentInput::Call { key: own, call: Box::new(call) }),
         }

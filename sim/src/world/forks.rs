@@ -10,8 +10,8 @@ use crate::{
         wire::{self, Answer},
     },
     oracle::{
-        AddedRule,
-        reading::{brief, is_denial, refusal, request_id},
+        Invariant,
+        reading::{RequestView, is_denial, refusal},
     },
 };
 use bytes::Bytes;
@@ -25,7 +25,7 @@ use std::collections::BTreeMap;
 /// What the children of all clients may send, and have sent.
 #[derive(Default)]
 pub(super) struct Forks {
-    /// The last answered change of each client. The request of `quorate.v1` is the outline of an added one.
+    /// The last answered change of each client. One of `quorate.v2` follows its form in `quorate.v1`.
     last: BTreeMap<u8, (pb::ClientRequest, Option<v2::AddedRequest>)>,
     /// By client and attempt: when the parent first used the id, and the reply that it got.
     open: BTreeMap<(u8, u64), (u64, pb::ClientReply)>,
@@ -36,7 +36,7 @@ impl World {
     pub(super) fn maybe_fork(&mut self, place: u8, reply: &pb::ClientReply) {
         let client = &mut self.clients[usize::from(place)];
         let Some(busy) = &client.busy else { return };
-        let Some(&id) = request_id(&busy.request) else { return };
+        let Some(&id) = client.view(busy).id() else { return };
 
         // An id with a kept reply is never applied again, so no other oracle needs to know the child's change.
         let has_expired = refusal(reply).is_some_and(|it| it.code() == RefusalCode::SessionExpired);
@@ -45,15 +45,15 @@ impl World {
             return;
         }
 
-        let own = (pb::ClientRequest::clone(&busy.request), client.added.clone());
-        let Some((mut request, mut added)) = self.forks.last.insert(place, own) else { return };
+        let own = (pb::ClientRequest::clone(&busy.request), client.v2_request.clone());
+        let Some((mut request, mut in_v2)) = self.forks.last.insert(place, own) else { return };
         let fields = request.body.as_mut().and_then(Ask::id_field_mut).into_iter();
-        for field in fields.chain(added.as_mut().and_then(v2::AddedRequest::id_field_mut)) {
+        for field in fields.chain(in_v2.as_mut().and_then(v2::AddedRequest::id_field_mut)) {
             *field = Some(id);
         }
 
         let luck = draw_for(self.plan.seed, FORK, &[u64::from(place), client.attempt]);
-        let is_same = meaning(&request, added.as_ref()) == meaning(&busy.request, client.added.as_ref());
+        let is_same = meaning(&request, in_v2.as_ref()) == meaning(&busy.request, client.v2_request.as_ref());
         if is_same || luck % 100 >= u64::from(self.settings.fork_percent) {
             return;
         }
@@ -66,11 +66,12 @@ impl World {
         }
 
         let to = (again(luck, 1) % self.masters.len() as u64) as u8;
-        self.line(Endpoint::Client(place), "forks", || format!("-> {} {}", to + 1, brief(&request)));
+        let view = RequestView { v1: &request, v2: in_v2.as_ref() };
+        self.line(Endpoint::Client(place), "forks", || format!("-> {} {}", to + 1, view.brief()));
         self.client_sends(
             place,
             to,
-            Event::Request { to, origin, bytes: wire::encode(&request, added.as_ref()) },
+            Event::Request { to, origin, bytes: wire::encode(&request, in_v2.as_ref()) },
         );
     }
 
@@ -81,7 +82,7 @@ impl World {
         if let Some(Ok(Answer { reply, .. })) = response.cloned().map(Answer::decode)
             && self.levels_in_use.lowest_since(since, false) >= REQUEST_DIGESTS_LEVEL
         {
-            self.ledger.hold_added(AddedRule::ReuseRefused, refusal(&reply).is_some() && reply != of_parent, || {
+            self.ledger.check(Invariant::ReuseRefused, refusal(&reply).is_some() && reply != of_parent, || {
                 format!("a child of client {place} reused a request id for a different change, and got {reply:?}")
             });
         }
@@ -90,8 +91,9 @@ impl World {
 }
 
 /// What a client asks for, in either package. A token key is no part of that: a real master draws one for each try.
-fn meaning(request: &pb::ClientRequest, added: Option<&v2::AddedRequest>) -> pb::ClientRequest {
-    let mut request = added.and_then(|it| it.to_released().ok()?).unwrap_or_else(|| request.clone());
+/// All requests without a counterpart in `quorate.v1` count as the same.
+fn meaning(request: &pb::ClientRequest, in_v2: Option<&v2::AddedRequest>) -> pb::ClientRequest {
+    let mut request = in_v2.and_then(|it| it.to_released().ok()?).unwrap_or_else(|| request.clone());
     if let Some(Ask::ChangeUsers(users)) = &mut request.body
         && let Some(Change::Enable(token_key)) = &mut users.change
     {

@@ -10,7 +10,7 @@ use super::World;
 use crate::{
     common::endpoint::Endpoint,
     machines::{disk::Image, master::Master},
-    oracle::{Rule, quorum::is_quorum},
+    oracle::{Invariant, quorum::is_quorum},
 };
 use quorate_core::{
     Input,
@@ -95,7 +95,7 @@ impl World {
         let knows = self.known_storage(at, NodeId(envelope.to)) == Some(promised.storage);
         let told = (Term(hello.seen_term), Index(hello.seen_index));
         let kept = promised.run != master.run || !knows || told >= promised.up_to;
-        self.ledger.hold(Rule::NoVoteWiped, kept, || {
+        self.ledger.check(Invariant::NoVoteWiped, kept, || {
             let to = envelope.to;
             format!("node {} tells {to} that it promised {told:?}; it was {:?}", at + 1, promised.up_to)
         });
@@ -105,7 +105,7 @@ impl World {
     pub(super) fn check_outdated_is_quiet(&mut self, at: usize) {
         let master = &self.masters[at];
         let votes = master.node.as_ref().is_some_and(|node| node.raft().has_vote());
-        self.ledger.hold(Rule::NoVoteWiped, !votes || master.caught != master.run, || {
+        self.ledger.check(Invariant::NoVoteWiped, !votes || master.caught != master.run, || {
             format!("node {} was told that it went back in time, and takes part", at + 1)
         });
     }
@@ -155,7 +155,7 @@ impl World {
         }
         if let (Some(told), Some(held)) = (told, held) {
             let forgot = told.0 > held.0 || (told.0 == held.0 && told.1 > held.1);
-            self.ledger.hold(Rule::NoVoteWiped, !forgot || !votes(self), || {
+            self.ledger.check(Invariant::NoVoteWiped, !forgot || !votes(self), || {
                 format!("node {} holds {held:?}, hears that it promised {told:?}, and takes part", at + 1)
             });
             if forgot {

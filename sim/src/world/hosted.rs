@@ -15,7 +15,7 @@ use crate::{
         process_options::Hosted,
     },
     metrics::situation::Situation,
-    oracle::{Rule, declared::suits, health::run_health_check, pages::records},
+    oracle::{Invariant, declared::suits, health::run_health_check, pages::records},
     plan::MessageKind,
     workloads::jobs::engine_call,
 };
@@ -68,7 +68,7 @@ impl World {
                     .attempts()
                     .any(|(id, phase)| id == process.attempt && phase == pb::AttemptPhase::Running);
                 let holds = !is_online || (*passes > 0 && *checks > 1);
-                self.ledger.hold(Rule::Healthy, holds, || {
+                self.ledger.check(Invariant::Healthy, holds, || {
                     format!("{} counts as running, and has passed no check", process.attempt)
                 });
             }
@@ -93,7 +93,7 @@ impl World {
         let id = executor.agent.as_ref().and_then(|agent| agent.executor());
         let is_own = !SYSTEM_JOBS.contains(&attempt.task.job.as_str())
             || id.is_some_and(|id| id.0 == u64::from(attempt.task.number));
-        self.ledger.hold(Rule::RightMachine, is_own && suits(specification, &machine), || {
+        self.ledger.check(Invariant::RightMachine, is_own && suits(specification, &machine), || {
             format!("{attempt} starts on machine {place}, executor {id:?}, with {specification:?}")
         });
 
@@ -111,7 +111,7 @@ impl World {
         let taken = taken.chain(&specification.options().placement().resources);
         for (name, total) in offer::amounts(&machine) {
             let used: u64 = taken.clone().filter(|it| it.name == name).map(|it| it.amount).sum();
-            self.ledger.hold(Rule::RightMachine, used <= total, || {
+            self.ledger.check(Invariant::RightMachine, used <= total, || {
                 format!("with {attempt}, the processes of machine {place} take {used} of {total} {name}")
             });
         }
@@ -135,7 +135,7 @@ impl World {
         let mut others = processes.keys().filter(|other| **other != serial).filter_map(ports);
         let other = others.find(|(_, ports)| ports.iter().any(|port| own.contains(port)));
         let is_distinct = BTreeSet::from_iter(own).len() == own.len();
-        self.ledger.hold(Rule::PortsApart, other.is_none() && is_distinct, || {
+        self.ledger.check(Invariant::PortsApart, other.is_none() && is_distinct, || {
             format!("{attempt} binds {own:?} beside {other:?}")
         });
     }
@@ -171,7 +171,7 @@ impl World {
 
         let now = executor.clock.local(self.time);
         let has_waited = hosted.stopping_since.is_some_and(|since| since + hosted.stop_delay <= now);
-        self.ledger.hold(Rule::StopDelayed, has_waited, || {
+        self.ledger.check(Invariant::StopDelayed, has_waited, || {
             format!("{} gets SIGTERM at {now:?}: {hosted:?}", process.attempt)
         });
     }
@@ -242,7 +242,7 @@ impl World {
         for garbage in reply.resources.into_iter().filter(|it| it.garbage_from_ms != 0) {
             if self.oracles.is_some() {
                 let holds = !self.is_in_use(&garbage);
-                self.ledger.hold(Rule::ResourceKept, holds, || {
+                self.ledger.check(Invariant::ResourceKept, holds, || {
                     format!("machine {place} deletes {garbage:?}, whose creator runs")
                 });
             }

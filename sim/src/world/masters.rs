@@ -5,24 +5,24 @@ use crate::{
     common::{
         endpoint::Endpoint,
         event::{DiskEvent, Event},
-        outline,
         random::{Purpose, again, draw, within},
         time::MILLISECOND,
+        v1_form,
         wire::{self, Either},
     },
     machines::{bookkeeping::Asked, disk::StoredSnapshot},
     metrics::marks::SimMark,
-    oracle::{Rule, answers, raft::quorum_term, reading::brief},
+    oracle::{Invariant, answers, raft::quorum_term, reading::RequestView},
 };
 use bytes::Bytes;
 use quorate_core::{
-    FullInput, FullOutput, Input, Node, Output,
+    Input, Node, NodeInput, NodeOutput, Output,
     contract::{Lane, LogPosition, Snapshot, StopReason},
     level::HISTORIES_LEVEL,
     point::FaultPoint,
     raft::Role,
     tape::{StartRef, TapeWriter},
-    trace::TraceEvent,
+    trace::ClusterEvent,
     types::{Index, NodeId, RequestKey, Term},
 };
 use quorate_proto::{
@@ -46,7 +46,7 @@ impl World {
         if master.node.is_some() || master.run != run || master.gone || master.outside {
             return;
         }
-        // A spare master waits until it is added.
+        // A spare master waits until it is in_v2.
         if at >= self.plan.masters.founding() && master.joins.is_none() {
             return;
         }
@@ -66,33 +66,37 @@ impl World {
         }
         let mut recovered = match master.disk.image.recover() {
             Ok(recovered) => recovered,
-            Err(error) => return self.ledger.fail(Rule::Contract, format!("node {}: {error}", master.id)),
+            Err(error) => {
+                return self.ledger.report(Invariant::Contract, format!("node {}: {error}", master.id));
+            }
         };
         master.run += 1;
         let seed = draw(self.plan.seed, Purpose::NodeSeed, &[u64::from(place), master.run]);
         let config = master.config(&self.plan);
         if let Err(error) = config.validate() {
-            return self.ledger.fail(Rule::Contract, format!("the plan's configuration is refused: {error}"));
+            return self
+                .ledger
+                .report(Invariant::Contract, format!("the plan's configuration is refused: {error}"));
         }
         let now = master.clock.now(self.time);
         let run = master.run;
         let start = StartRef { config: &config, recovered: &recovered, seed, now };
         // A master with a tape keeps its values in memory, which would be another run.
         let tapes = if self.has_value_files { None } else { self.tapes.as_ref() };
-        master.tape = tapes.map(|tapes| TapeWriter::begin_full(tapes.sink(place, run), &start));
+        master.tape = tapes.map(|tapes| TapeWriter::start(tapes.sink(place, run), &start));
 
         recovered.snapshot =
             recovered.snapshot.map(|it| Snapshot { state: self.as_loaded(at, it.state), ..it });
         // The plan's own limits of the log decide when a checkpoint is due.
         let checkpoint_bytes = self.has_value_files.then_some(u64::MAX);
         crate::metrics::option_coverage::note_settings("master", &config);
-        self.masters[at].node = Some(Node::full(config, recovered, seed, now, checkpoint_bytes));
+        self.masters[at].node = Some(Node::start(config, recovered, seed, now, checkpoint_bytes));
         self.mark(1, place, run, &[]);
         self.line(Endpoint::Master(place), "start", || format!("run {run}"));
         self.stepped(at);
         let master = &self.masters[at];
         if let Some(stored) = master.provenance.clone().filter(|_| master.program >= HISTORIES_LEVEL) {
-            self.step_master(at, FullInput::Provenance(stored));
+            self.step_master(at, NodeInput::Provenance(stored));
         }
         self.started_from_older(at);
         for (point, _) in Vec::from_iter(self.masters[at].active_points()) {
@@ -108,7 +112,7 @@ impl World {
     /// Sets how often a fault point of a running node fires.
     pub(super) fn switch_point(&mut self, at: usize, point: FaultPoint) {
         let one_in = self.masters[at].point_rate(point);
-        self.step_master(at, FullInput::fault_point(point, one_in));
+        self.step_master(at, NodeInput::fault_point(point, one_in));
     }
 
     /// Reports the connection to both masters, if their link is open.
@@ -175,7 +179,7 @@ impl World {
             }
         });
         if let Err(error) = result {
-            self.ledger.fail(Rule::DiskContract, format!("node {}: {error}", self.masters[at].id));
+            self.ledger.report(Invariant::DiskContract, format!("node {}: {error}", self.masters[at].id));
         }
         if power && self.masters[at].disk.lie.take().is_some() {
             self.masters[at].disk.begin_lie();
@@ -197,20 +201,18 @@ impl World {
         true
     }
 
-    pub(super) fn full_output(&mut self, at: usize, output: FullOutput) {
+    pub(super) fn handle_output(&mut self, at: usize, output: NodeOutput) {
         match output {
-            FullOutput::Released(output) => self.output(at, output),
-            FullOutput::Send { to, lane, envelope, .. } => {
+            NodeOutput::Released(output) => self.output(at, output),
+            NodeOutput::Send { to, lane, envelope, .. } => {
                 self.count("message of quorate.v2");
-                self.send_envelope(at, (to, lane), &outline::of_envelope(&envelope), Some(&envelope));
+                self.send_envelope(at, (to, lane), &v1_form::of_envelope(&envelope), Some(&envelope));
             }
-            FullOutput::Reply { key, reply, tail, .. } => self.reply_to(at, key, *reply, *tail),
-            FullOutput::PreDispatch { key, address, request, .. } => {
-                self.call(at, (key, &address), &outline::of_call(&request), Some(&request));
+            NodeOutput::Reply { key, reply, tail, .. } => self.reply_to(at, key, *reply, *tail),
+            NodeOutput::PreDispatch { key, address, request, .. } => {
+                self.call(at, (key, &address), &v1_form::of_call(&request), Some(&request));
             }
-            FullOutput::Event(event) => {
-                self.line(Endpoint::Master(at as u8), "trace", || format!("{event:?}"));
-            }
+            NodeOutput::Event(event) => self.trace(at as u8, &event),
             other => unreachable!("the simulator does not carry out {other:?}"),
         }
     }
@@ -222,7 +224,7 @@ impl World {
 
         let left = self.masters[at].left.remove(&key);
         self.ledger
-            .hold(Rule::Contract, left, || format!("node {}: request {key} is answered twice", at + 1));
+            .check(Invariant::Contract, left, || format!("node {}: request {key} is answered twice", at + 1));
     }
 
     fn output(&mut self, at: usize, output: Output) {
@@ -248,14 +250,14 @@ impl World {
             }
             Output::StoreSnapshotChunk { at: position, number, data, last } => {
                 let commit = self.masters[at].node.as_ref().map_or(Index(0), |node| node.raft().commit());
-                self.ledger.hold(Rule::SnapshotAhead, position.index > commit, || {
+                self.ledger.check(Invariant::SnapshotAhead, position.index > commit, || {
                     format!("node {} stores a snapshot of {position:?}; {commit} is committed", at + 1)
                 });
                 let disk = &mut self.masters[at].disk;
                 let behind =
                     |aside: &StoredSnapshot| aside.at == position && aside.chunks.len() as u64 == number;
                 let follows = number == 0 || disk.aside.as_ref().is_some_and(behind);
-                self.ledger.hold(Rule::SnapshotOrder, follows, || {
+                self.ledger.check(Invariant::SnapshotOrder, follows, || {
                     format!("node {} stores chunk {number} of {position:?} behind others", at + 1)
                 });
                 if number == 0 {
@@ -281,18 +283,18 @@ impl World {
             Output::Reply { key, reply } => self.reply_to(at, key, *reply, v2::ReplyTail::default()),
             Output::Call { key, address, call } => self.call(at, (key, &address), &call, None),
             Output::DropState(_) | Output::Changed { .. } | Output::Members(_) => {}
-            Output::Trace(event) => self.trace(place, &event),
+            Output::Trace(event) => self.trace(place, &event.into()),
             Output::Stop(reason) => self.stop_output(place, &reason),
         }
     }
 
-    fn trace(&mut self, place: u8, event: &TraceEvent) {
+    fn trace(&mut self, place: u8, event: &ClusterEvent) {
         self.line(Endpoint::Master(place), "trace", || format!("{event:?}"));
         match event {
-            TraceEvent::LeaderElected { .. } => self.count("leader elected"),
-            TraceEvent::SteppedDown { .. } => self.count("stepped down"),
-            TraceEvent::SnapshotInstalled { .. } => self.count("snapshot installed"),
-            TraceEvent::Compacted { index } => {
+            ClusterEvent::LeaderElected { .. } => self.count("leader elected"),
+            ClusterEvent::SteppedDown { .. } => self.count("stepped down"),
+            ClusterEvent::SnapshotInstalled { .. } => self.count("snapshot installed"),
+            ClusterEvent::Compacted { index } => {
                 self.count("log compacted");
                 let master = &self.masters[usize::from(place)];
                 if let Some(oracles) = &mut self.oracles {
@@ -302,7 +304,7 @@ impl World {
                     oracles.retained_log.cuts(&mut self.ledger, master, (now, patience), *index, log);
                 }
             }
-            TraceEvent::TransferGivenUp { .. } => {
+            ClusterEvent::TransferGivenUp { .. } => {
                 let master = &self.masters[usize::from(place)];
                 if let Some(oracles) = &mut self.oracles {
                     oracles.contact.transfer_given_up(
@@ -312,9 +314,9 @@ impl World {
                     );
                 }
             }
-            TraceEvent::LeaseMissed { lease } => self.deliver_held_heartbeats(place, *lease),
-            TraceEvent::TaskMoved { .. } => self.count("task moved"),
-            TraceEvent::NoVote { message } => {
+            ClusterEvent::LeaseMissed { lease } => self.deliver_held_heartbeats(place, *lease),
+            ClusterEvent::TaskMoved { .. } => self.count("task moved"),
+            ClusterEvent::NoVote { message } => {
                 let diverged = self.check_divergence(usize::from(place));
                 let master = &self.masters[usize::from(place)];
                 let wiped = master.wiped;
@@ -322,7 +324,7 @@ impl World {
                 let stranger = !self.is_member(usize::from(place));
                 self.marks.hit_if(wiped, SimMark::WipeDenied);
                 self.marks.hit_if(rolled, SimMark::RestoreDenied);
-                self.ledger.hold(Rule::Contract, wiped || rolled || stranger || diverged, || {
+                self.ledger.check(Invariant::Contract, wiped || rolled || stranger || diverged, || {
                     format!("node {} kept its disk, and takes no part: {message}", place + 1)
                 });
             }
@@ -334,20 +336,20 @@ impl World {
         self.line(Endpoint::Master(place), "stop", || reason.to_string());
         let old = matches!(reason, StopReason::TooOld { .. });
         let expected = old || matches!(reason, StopReason::WriteFailed { .. });
-        self.ledger.hold(Rule::Stopped, expected, || format!("node {} stops: {reason}", place + 1));
+        self.ledger.check(Invariant::Stopped, expected, || format!("node {} stops: {reason}", place + 1));
         self.stop_master(place, false);
         if old {
             self.too_old(place);
         }
     }
 
-    /// With `added`, that is what is sent, and `envelope` is its outline.
+    /// With `in_v2`, that is what is sent, and `envelope` is its form in `quorate.v1`.
     fn send_envelope(
         &mut self,
         at: usize,
         (to, lane): (NodeId, Lane),
         envelope: &pb::Envelope,
-        added: Option<&v2::Envelope>,
+        in_v2: Option<&v2::Envelope>,
     ) {
         let place = at as u8;
         if let Some(oracles) = &mut self.oracles {
@@ -366,7 +368,7 @@ impl World {
             oracles.promises.sends(&mut self.ledger, master, now, envelope, &timing);
         }
         match &envelope.body {
-            Some(Peer::Forward(forward)) => self.forwarded_out(at, forward),
+            Some(Peer::Forward(forward)) => self.forwarded_out(at, forward, in_v2),
             Some(
                 Peer::ForwardReply(pb::ForwardReply { id, reply })
                 | Peer::ForwardRefusal(pb::ForwardRefusal { id, reply, .. }),
@@ -383,16 +385,16 @@ impl World {
         }
         self.promises(at, envelope);
         self.check_diverged_sends(at, envelope);
-        let bytes = wire::encode(envelope, added);
+        let bytes = wire::encode(envelope, in_v2);
         if let Some(cost) = &mut self.cost {
             cost.message(self.time, envelope, bytes.len());
         }
         self.mark(5, place, to.0, &bytes);
         self.line(Endpoint::Master(place), "send", || {
-            format!("-> {to} {}", describe::either_envelope(envelope, added))
+            format!("-> {to} {}", describe::either_envelope(envelope, in_v2))
         });
         let Some(to) = u8::try_from(to.0).ok().and_then(|to| to.checked_sub(1)) else {
-            return self.ledger.fail(Rule::Contract, format!("node {} sends to {to}", at + 1));
+            return self.ledger.report(Invariant::Contract, format!("node {} sends to {to}", at + 1));
         };
         let from = Endpoint::Master(place);
         let kind = describe::kind(envelope);
@@ -417,28 +419,31 @@ impl World {
             self.mark(6, to, u64::from(from), &bytes);
             return self.hears_old_master(at, stray::as_input(bytes));
         }
-        let (envelope, added) = match Either::<pb::Envelope, v2::Envelope>::decode(bytes) {
-            Ok(Either::Released(envelope)) => (envelope, None),
-            Ok(Either::Added(added)) => (outline::of_envelope(&added), Some(added)),
+        let (envelope, in_v2) = match Either::<pb::Envelope, v2::Envelope>::decode(bytes) {
+            Ok(Either::V1(envelope)) => (envelope, None),
+            Ok(Either::V2(in_v2)) => (v1_form::of_envelope(&in_v2), Some(in_v2)),
             Err(error) => {
-                return self.ledger.fail(Rule::Contract, format!("an envelope does not decode: {error}"));
+                return self
+                    .ledger
+                    .report(Invariant::Contract, format!("an envelope does not decode: {error}"));
             }
         };
         // The hash of the run has included the bytes since they were sent.
         self.mark(6, to, u64::from(from), &[]);
         self.line(Endpoint::Master(to), "receive", || {
-            format!("<- {} {}", from + 1, describe::either_envelope(&envelope, added.as_ref()))
+            format!("<- {} {}", from + 1, describe::either_envelope(&envelope, in_v2.as_ref()))
         });
         if let (Some(Peer::Forward(forward)), Some(_)) = (&envelope.body, &self.oracles) {
-            let confirmed = forward.request.as_ref().is_none_or(answers::confirmed);
+            let request = forward.request.as_ref().map(|request| forwarded(request, in_v2.as_ref()));
+            let confirmed = request.is_none_or(answers::needs_confirmation);
             let (quorum, asked) = self.asked_now(at);
             self.masters[at]
                 .forwarded
                 .entry((envelope.from, forward.id))
                 .or_insert((confirmed, quorum, asked));
         }
-        match added {
-            Some(added) => self.step_master(at, FullInput::Peer(Box::new(added))),
+        match in_v2 {
+            Some(in_v2) => self.step_master(at, NodeInput::Peer(Box::new(in_v2))),
             None => self.hears(at, envelope),
         }
     }
@@ -455,24 +460,25 @@ impl World {
         let another = node.is_some_and(|identity| !identity.counts(to, successor.storage));
         let lost = another || successor.wiped || successor.rolled || successor.term_floor() > raft.term();
         let holds = successor.disk.image.holds(LogPosition { term, index: last });
-        self.ledger.hold(Rule::HandedWhole, lost || holds, || {
+        self.ledger.check(Invariant::HandedWhole, lost || holds, || {
             format!("leader {} tells {to} to lead, which does not hold {last}", at + 1)
         });
     }
 
     /// Checks that a node forwards only requests that it got from clients, and each only once.
-    fn forwarded_out(&mut self, at: usize, forward: &pb::ForwardRequest) {
+    fn forwarded_out(&mut self, at: usize, forward: &pb::ForwardRequest, envelope: Option<&v2::Envelope>) {
         // Except that a node itself closes a session that was opened for a client that is gone.
         let own =
             |it: &&pb::ClientRequest| matches!(it.body, Some(pb::client_request::Body::CloseSession(_)));
         let Some(request) = forward.request.as_ref().filter(|it| !own(it)) else { return };
-        let left = self.masters[at].direct.get_mut(&fingerprint(&request.encode_to_vec()));
+        let request = forwarded(request, envelope);
+        let left = self.masters[at].direct.get_mut(&fingerprint_of(request));
         let direct = left.is_some_and(|left| {
             *left -= 1;
             *left >= 0
         });
-        self.ledger.hold(Rule::ForwardedOnce, direct, || {
-            format!("node {} forwards {:?} more often than clients asked it", at + 1, brief(request))
+        self.ledger.check(Invariant::ForwardedOnce, direct, || {
+            format!("node {} forwards {:?} more often than clients asked it", at + 1, request.brief())
         });
     }
 
@@ -496,7 +502,7 @@ impl World {
         if let Some(oracles) = &self.oracles {
             oracles.promises.answered(&mut self.ledger, (&self.masters, at, self.time), asked, reply);
         }
-        self.ledger.hold(Rule::Deposed, raft.term() >= quorum, || {
+        self.ledger.check(Invariant::Deposed, raft.term() >= quorum, || {
             format!(
                 "leader {} of term {} confirms {:?}; when it was asked, a quorum was in term {quorum}",
                 at + 1,
@@ -507,9 +513,21 @@ impl World {
     }
 }
 
-pub(super) fn fingerprint(bytes: &[u8]) -> u64 {
+/// A forwarded request. `envelope`: its message, if that is of `quorate.v2`.
+fn forwarded<'a>(v1: &'a pb::ClientRequest, envelope: Option<&'a v2::Envelope>) -> RequestView<'a> {
+    match envelope.and_then(|it| it.body.as_ref()) {
+        Some(v2::envelope::Body::Forward(forward)) => RequestView { v1, v2: forward.request.as_ref() },
+        _ => v1.into(),
+    }
+}
+
+/// Identifies a request. A master may forward it in either package, so its form in `quorate.v1` counts if it has one.
+pub(super) fn fingerprint_of(request: RequestView<'_>) -> u64 {
     use core::hash::Hasher;
     let mut hasher = siphasher::sip::SipHasher13::new();
-    hasher.write(bytes);
+    hasher.write(&match (request.body(), request.v2) {
+        (None, Some(v2)) => v2.encode_to_vec(),
+        _ => request.v1.encode_to_vec(),
+    });
     hasher.finish()
 }

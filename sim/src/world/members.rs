@@ -8,18 +8,18 @@ use crate::{
     common::{
         endpoint::Endpoint,
         event::Event,
-        outline,
         random::{Purpose, chance, draw},
         time::MILLISECOND,
+        wire,
     },
     machines::master::Master,
     metrics::marks::SimMark,
-    oracle::{Rule, contact::LATE_HEARTBEATS, quorum::is_quorum},
+    oracle::{Invariant, contact::LATE_HEARTBEATS, quorum::is_quorum},
     plan::{CorePlan, MemberAction, MemberStep, Operation},
     workloads::requests::member_changes,
 };
 use quorate_core::{
-    command::Command,
+    command::LogCommand,
     contract::Entry,
     identity::DirectoryStatus,
     limits::{INHERITED_INDEXES, PROMOTED_PERCENT},
@@ -140,7 +140,7 @@ impl World {
         if core::mem::replace(&mut self.members_checked[at], applied) != applied {
             let own = node.raft().membership();
             let known = known.map(Members::membership);
-            self.ledger.hold(Rule::MembersFollow, known.is_none_or(|known| known == own), || {
+            self.ledger.check(Invariant::MembersFollow, known.is_none_or(|known| known == own), || {
                 format!("node {} decides with {own}; its state says {known:?}", at + 1)
             });
         }
@@ -185,10 +185,12 @@ impl World {
         let applied = applied.unwrap_or(Index(0));
         let changes = |entry: &Entry| {
             entry.index > applied
-                && outline::proposal_in(&entry.data).is_some_and(|proposal| {
+                && wire::proposal(&entry.data).is_some_and(|proposal| {
                     matches!(
-                        proposal.command.bare(),
-                        Command::ChangeMembers { .. } | Command::LeaveJoint | Command::FoundMembers { .. }
+                        proposal.command,
+                        LogCommand::ChangeMembers { .. }
+                            | LogCommand::LeaveJoint
+                            | LogCommand::FoundMembers { .. }
                     )
                 })
         };
@@ -287,7 +289,7 @@ impl World {
         let at = Index(reply.map_or(0, |reply| reply.index));
         if done && self.changes_members() {
             let known = self.was_known(at);
-            self.ledger.hold(Rule::ChangeKnown, known, || {
+            self.ledger.check(Invariant::ChangeKnown, known, || {
                 format!(
                     "the change at {at} is answered, and the members are {}",
                     self.member_history.membership().map_or_else(String::new, ToString::to_string)
@@ -469,12 +471,12 @@ impl World {
         let own = |entry: &&Entry| node.raft().role() == Role::Leader && entry.term == node.raft().term();
         let (mut late, mut looked, mut silent) = (Vec::new(), false, None);
         for entry in entries.iter().filter(own) {
-            let Some(proposal) = outline::proposal_in(&entry.data) else { continue };
+            let Some(proposal) = wire::proposal(&entry.data) else { continue };
             // A repeated request gets its former answer, and changes nothing.
             if proposal.request.is_some_and(|request| node.state().has_answered(&request)) {
                 continue;
             }
-            let Command::ChangeMembers { changes } = proposal.command.split().1 else { continue };
+            let LogCommand::ChangeMembers { changes } = proposal.command else { continue };
             // A change that will be refused has no effect. An earlier leader may have known other members.
             let Some(members) = node.state().members() else { continue };
             let Ok(next) = members.changed(&changes) else { continue };
@@ -501,7 +503,7 @@ impl World {
         if let Some(silent) = silent {
             let timing = self.timing;
             let most = timing.election_max + timing.heartbeat * LATE_HEARTBEATS;
-            self.ledger.hold(Rule::ChangeHealthy, silent <= most, || {
+            self.ledger.check(Invariant::ChangeHealthy, silent <= most, || {
                 format!(
                     "leader {} adds a change; no majority of those after it was heard for {silent:?}",
                     at + 1
@@ -509,7 +511,8 @@ impl World {
             });
         }
         if looked {
-            self.ledger.hold(Rule::CaughtUp, late.is_empty(), || format!("{} is to vote", late.join(", ")));
+            self.ledger
+                .check(Invariant::CaughtUp, late.is_empty(), || format!("{} is to vote", late.join(", ")));
         }
     }
 

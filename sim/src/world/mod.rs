@@ -49,15 +49,15 @@ pub use committed::CommittedLog;
 use crate::{
     common::{
         endpoint::{Actor, Endpoint},
-        event::{Events, FullEvent},
+        event::{Events, WorldEvent},
     },
     machines::{executor::Executor, master::Master, network::Network, tapes::Tapes},
     metrics::{latency::Latency, marks::SimCounts, meter::Cost, situation::Situation},
-    oracle::{Ledger, Oracles, Register, Rule, availability::Availability, log},
-    plan::{Action, CorePlan, Damageable, FullPlan, Plan, Settings},
+    oracle::{Invariant, Ledger, Oracles, Register, availability::Availability, log},
+    plan::{Action, CorePlan, Damageable, Plan, RunPlan, Settings},
     record::{
         Shared,
-        outcome::{FullOutcome, Outcome, Sink},
+        outcome::{Outcome, RunOutcome, Sink},
     },
     workloads::{client::Client, segments::SharedRows, vector_store::Store},
 };
@@ -169,13 +169,13 @@ impl World {
         Self::of(plan.into(), oracles, log)
     }
 
-    /// Like [`new`](Self::new), for a full plan.
+    /// Like [`new`](Self::new), for a [`RunPlan`].
     #[must_use]
-    pub fn of(plan: FullPlan, oracles: bool, log: Option<Sink>) -> Self {
+    pub fn of(plan: RunPlan, oracles: bool, log: Option<Sink>) -> Self {
         let settings = plan.settings();
         quorate_core::limits::shrink_pieces(settings.piece_items);
         let has_value_files = plan.has_value_files();
-        let FullPlan { base: plan, actions, .. } = plan;
+        let RunPlan { base: plan, actions, .. } = plan;
 
         let count = |length: usize| 0..u8::try_from(length).unwrap_or(u8::MAX);
         let masters_count = plan.masters.clocks.len() as u8;
@@ -278,11 +278,11 @@ impl World {
     /// Runs the plan to its end, or to the first violation.
     #[must_use]
     pub fn run(self) -> Outcome {
-        self.run_full().released
+        self.execute().into()
     }
 
     /// Like [`run`](Self::run), with the whole outcome.
-    pub(crate) fn run_full(mut self) -> FullOutcome {
+    pub(crate) fn execute(mut self) -> RunOutcome {
         self.go(u64::MAX);
         self.end()
     }
@@ -293,17 +293,17 @@ impl World {
         self.cost = Some(Box::new(cost));
         self.go(u64::MAX);
         let cost = self.cost.take().map_or_else(Cost::default, |cost| *cost);
-        (self.end().released, cost)
+        (self.end().into(), cost)
     }
 
     /// Runs the plan. `None`: it has more events than this.
     #[must_use]
     pub fn run_within(self, events_max: u64) -> Option<Outcome> {
-        self.run_full_within(events_max).map(|outcome| outcome.released)
+        self.execute_within(events_max).map(Outcome::from)
     }
 
     /// Like [`run_within`](Self::run_within), with the whole outcome.
-    pub(crate) fn run_full_within(mut self, events_max: u64) -> Option<FullOutcome> {
+    pub(crate) fn execute_within(mut self, events_max: u64) -> Option<RunOutcome> {
         self.go(events_max).then(|| self.end())
     }
 
@@ -321,11 +321,11 @@ impl World {
                 return false;
             }
             if let Some(recorder) = &self.recorder {
-                recorder.borrow_mut().popped_full(time, cause, &event);
+                recorder.borrow_mut().popped_any(time, cause, &event);
             }
             match event {
-                FullEvent::Released(event) => self.handle(event),
-                FullEvent::Step { master, run, input } => self.slow_step(master, run, *input),
+                WorldEvent::Released(event) => self.handle(event),
+                WorldEvent::Step { master, run, input } => self.slow_step(master, run, *input),
             }
             if let Some(recorder) = &self.recorder {
                 recorder.borrow_mut().look(time, &self.masters, &self.executors, &self.clients);
@@ -335,7 +335,7 @@ impl World {
             }
         }
         if let Some(recorder) = &self.recorder {
-            recorder.borrow_mut().finish_full(&mut self.queue);
+            recorder.borrow_mut().finish_queue(&mut self.queue);
         }
         true
     }
@@ -371,7 +371,8 @@ impl World {
             if self.storm.0 == millisecond { (millisecond, self.storm.1 + 1) } else { (millisecond, 1) };
         let calm = self.storm.1 <= EVENTS_PER_MILLISECOND;
         if !calm {
-            self.ledger.fail(Rule::Storm, format!("over {EVENTS_PER_MILLISECOND} events in one millisecond"));
+            self.ledger
+                .report(Invariant::Storm, format!("over {EVENTS_PER_MILLISECOND} events in one millisecond"));
         }
         !calm
     }
@@ -487,9 +488,9 @@ impl World {
         *self.counts.entry(what).or_default() += 1;
     }
 
-    fn end(mut self) -> FullOutcome {
+    fn end(mut self) -> RunOutcome {
         if self.ledger.violation.is_none() && !self.finished {
-            self.ledger.fail(Rule::Liveness, "nothing is left to happen".to_owned());
+            self.ledger.report(Invariant::Liveness, "nothing is left to happen".to_owned());
         }
         if self.ledger.violation.is_none() {
             self.final_checks();
@@ -502,8 +503,8 @@ impl World {
         self.counts.extend(self.ledger.situations());
         self.marks.add(&self.network.marks.all);
         let machines = self.masters.iter().map(Master::line).chain(self.executors.iter().map(Executor::line));
-        let violation = self.ledger.full_violation();
-        let released = Outcome {
+        RunOutcome {
+            violation: self.ledger.first_violation(),
             machines: machines.collect(),
             hash: self.chain.finish(),
             time: self.time,
@@ -514,9 +515,7 @@ impl World {
             marks: self.marks.reached().collect(),
             excused: self.excused,
             samples: self.latency.samples,
-            violation: self.ledger.violation,
-        };
-        FullOutcome { released, violation }
+        }
     }
 
     fn final_checks(&mut self) {
@@ -524,12 +523,13 @@ impl World {
         for master in &self.masters {
             let Some(node) = &master.node else { continue };
             let checked = node.state().check();
-            self.ledger.hold(Rule::Tables, checked.is_ok(), || format!("node {}: {checked:?}", master.id));
+            self.ledger
+                .check(Invariant::Tables, checked.is_ok(), || format!("node {}: {checked:?}", master.id));
             let books = node.check_books();
             let lost_call = node
                 .open_calls()
                 .find(|key| master.pauses == 0 && master.batch.is_none() && !master.calls.contains(key));
-            self.ledger.hold(Rule::BooksKept, books.is_ok() && lost_call.is_none(), || {
+            self.ledger.check(Invariant::BooksKept, books.is_ok() && lost_call.is_none(), || {
                 format!("node {}: {books:?}; it waits in vain for the call {lost_call:?}", master.id)
             });
 
@@ -559,7 +559,7 @@ impl World {
             let starves = self.let_off && self.starves(node);
             let counts = !master.wiped && !master.rolled && !waits && !starves;
             let counts = counts && self.is_member(usize::from(master.place));
-            self.ledger.hold(Rule::Contract, !counts || alarms.len() == tolerated, || {
+            self.ledger.check(Invariant::Contract, !counts || alarms.len() == tolerated, || {
                 format!("node {} kept its disk, and raises {alarms:?}", master.id)
             });
         }

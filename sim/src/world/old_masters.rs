@@ -9,16 +9,16 @@ use crate::{
     common::{
         endpoint::Endpoint,
         event::Event,
-        outline,
         random::{OLD_MASTERS, again, draw_for, within},
         time::MILLISECOND,
+        v1_form,
     },
     machines::{disk::Image, master::WIPED_STORAGE},
-    oracle::AddedRule,
+    oracle::Invariant,
 };
 use core::time::Duration;
 use quorate_core::{
-    Config, FullInput, Input, Node,
+    Config, Input, Node, NodeInput,
     identity::HISTORIES_RUNBOOK,
     level::{FEATURE_LEVEL, HISTORIES_LEVEL},
     types::{Now, RequestKey, Time},
@@ -63,7 +63,7 @@ impl World {
             has_leader &= master.node.as_ref().is_some_and(is_led);
             let alarms = master.node.as_ref().map(Node::alarms).unwrap_or_default();
             let is_fenced = alarms.iter().any(|it| it.contains("is fenced:"));
-            self.ledger.hold_added(AddedRule::OldFenced, !is_fenced, || {
+            self.ledger.check(Invariant::OldFenced, !is_fenced, || {
                 format!("node {} of the new cluster raises {alarms:?}", master.id)
             });
             alarm = alarms.into_iter().find(|it| it.ends_with(HISTORIES_RUNBOOK)).or(alarm);
@@ -122,13 +122,13 @@ impl World {
             let Stray { image, provenance, .. } = old.stray;
             old.stray = Stray::start(old.config.clone(), image, luck, self.true_now(at));
             old.stray.provenance = provenance.clone();
-            self.step_old(at, &mut old, FullInput::Provenance(Box::new(provenance)));
+            self.step_old(at, &mut old, NodeInput::Provenance(Box::new(provenance)));
             self.count("old master restarted");
         }
         self.step_old(at, &mut old, Input::Deadline.into());
 
         let body = match again(luck, 1) % 8 {
-            0 => Some(outline::of_puts(&[message!(v2::BatchedPut { key: "old".into() })]).into()),
+            0 => Some(v1_form::of_puts(&[message!(v2::BatchedPut { key: "old".into() })]).into()),
             1 => Some(pb::GetRequest { key: "old".into(), stale: true }.into()),
             _ => None,
         };
@@ -162,7 +162,7 @@ impl World {
 
         self.line(here, "stray", || format!("compares its history with that of node {}", new + 1));
         for _ in 0..2 {
-            self.hears_old_master(new, FullInput::History(Box::new(old.stray.node.history())));
+            self.hears_old_master(new, NodeInput::History(Box::new(old.stray.node.history())));
             let Some(history) = self.masters[new].node.as_ref().map(Node::history) else { return };
 
             // A directory that knows no members is not fenced, because it has no history yet.
@@ -171,7 +171,7 @@ impl World {
                 self.count(if had_quorum { "old master met with a quorum" } else { "old master met" });
                 old.is_due = true;
             }
-            self.step_old(at, old, FullInput::History(Box::new(history)));
+            self.step_old(at, old, NodeInput::History(Box::new(history)));
         }
 
         // The new cluster must also prevail after a restart, and go on serving its clients.
@@ -184,7 +184,7 @@ impl World {
     }
 
     /// Gives a master of the new cluster an input from the old one, which must not affect it.
-    pub(super) fn hears_old_master(&mut self, at: usize, input: FullInput) {
+    pub(super) fn hears_old_master(&mut self, at: usize, input: NodeInput) {
         let standing = |world: &Self| {
             let node = world.masters[at].node.as_ref();
             node.map(|it| (it.raft().term(), it.raft().leader(), it.is_serving()))
@@ -193,13 +193,13 @@ impl World {
         self.step_master(at, input);
 
         let after = standing(self);
-        self.ledger.hold_added(AddedRule::OldFenced, before == after, || {
+        self.ledger.check(Invariant::OldFenced, before == after, || {
             format!("an old master takes node {} from {before:?} to {after:?}", at + 1)
         });
     }
 
     /// A message arrives at an address where an old master may run.
-    pub(super) fn old_master_hears(&mut self, at: usize, input: FullInput) {
+    pub(super) fn old_master_hears(&mut self, at: usize, input: NodeInput) {
         let Some(mut old) = self.old_masters.get_mut(at).and_then(Option::take) else { return };
         if old.stray.has_stepped {
             self.step_old(at, &mut old, input);
@@ -207,8 +207,8 @@ impl World {
         self.old_masters[at] = Some(old);
     }
 
-    fn step_old(&mut self, at: usize, old: &mut OldMaster, input: FullInput) {
-        let was_fenced = old.is_due && !matches!(input, FullInput::History(_));
+    fn step_old(&mut self, at: usize, old: &mut OldMaster, input: NodeInput) {
+        let was_fenced = old.is_due && !matches!(input, NodeInput::History(_));
         let served = old.stray.served;
         old.stray.now = self.true_now(at);
         let sent = old.stray.step(Duration::ZERO, input);
@@ -220,7 +220,7 @@ impl World {
             let is_quiet = !was_fenced || (only_greets && old.stray.served == served);
             let says_why = node.alarms().iter().any(|it| it.contains("is fenced:"));
             let holds = is_quiet && says_why && !node.raft().has_vote();
-            self.ledger.hold_added(AddedRule::OldFenced, holds, || {
+            self.ledger.check(Invariant::OldFenced, holds, || {
                 format!("old node {} has met the new cluster, and is not fenced: {:?}", at + 1, node.alarms())
             });
         }

@@ -13,7 +13,7 @@ use crate::{
         process_options::Hosted,
     },
     metrics::marks::SimMark,
-    oracle::{Rule, launches::Machine, processes::ProcessReport},
+    oracle::{Invariant, launches::Machine, processes::ProcessReport},
     plan::Behaviour,
     workloads::website,
 };
@@ -77,7 +77,7 @@ impl World {
             process.run == run && process.attempt.task == attempt.task && process.attempt < attempt
         };
         let older = self.executors[at].processes.values().find(older);
-        self.ledger.hold(Rule::OldEndsFirst, older.is_none(), || {
+        self.ledger.check(Invariant::OldEndsFirst, older.is_none(), || {
             format!("machine {at} starts {attempt} beside {:?}", older.map(|older| &older.attempt))
         });
         self.mark(27, place, serial, attempt.to_string().as_bytes());
@@ -264,7 +264,7 @@ impl World {
             let local = executor.clock.local(self.time);
             let own = process.run == executor.run && executor.pauses == 0;
             let until = executor.agent.as_ref().filter(|_| own).and_then(Agent::deadline);
-            self.ledger.hold(Rule::GuardFed, until.is_none_or(|until| until <= local), || {
+            self.ledger.check(Invariant::GuardFed, until.is_none_or(|until| until <= local), || {
                 format!("machine {place}: a guard kills process {serial} at {local:?}; its agent's lease lasts until {until:?}")
             });
             self.watch_kill(&process.attempt.clone());

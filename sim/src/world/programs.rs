@@ -9,7 +9,7 @@ use crate::{
     common::{endpoint::Endpoint, event::Event, time::MILLISECOND},
     machines::master::Master,
     metrics::{marks::SimMark, situation::Situation},
-    oracle::Rule,
+    oracle::Invariant,
     plan::Operation,
 };
 use quorate_core::{
@@ -59,7 +59,7 @@ pub(super) struct LevelsInUse {
 
 impl LevelsInUse {
     /// The lowest level by which a request that was first sent at this time may have been refused. A leader decides that, unless a
-    /// master answers `by_any_node`: a stale read, or an added request that it cannot forward.
+    /// master answers `by_any_node`: a stale read, or a request of `quorate.v2` that it cannot forward.
     pub(super) fn lowest_since(&self, time: u64, by_any_node: bool) -> u32 {
         let used = if by_any_node { &self.at_any_node } else { &self.at_leaders };
         (0..FEATURE_LEVEL).find(|level| used[*level as usize] >= Some(time)).unwrap_or(FEATURE_LEVEL)
@@ -105,7 +105,7 @@ impl World {
             self.levels.counted = members.map(|node| node.0 as usize - 1).collect();
             let old = |place: &&usize| self.masters.get(**place).is_some_and(|it| it.program < level);
             let old = self.levels.counted.iter().find(old).copied();
-            self.ledger.hold(Rule::LevelKnown, old.is_none(), || {
+            self.ledger.check(Invariant::LevelKnown, old.is_none(), || {
                 format!("the level is {level}, and the program of node {} knows less", old.unwrap_or(0) + 1)
             });
         }
@@ -163,7 +163,7 @@ impl World {
         let raised = !self.levels.counted.is_empty();
         let expected = (raised && !self.levels.counted.contains(&at)) || self.masters[at].rolled;
         self.marks.hit(SimMark::ProgramTooOld);
-        self.ledger.hold(Rule::LevelKnown, expected, || {
+        self.ledger.check(Invariant::LevelKnown, expected, || {
             format!("node {} was a member when the level rose, and its program is too old", at + 1)
         });
         let master = &mut self.masters[at];

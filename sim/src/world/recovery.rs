@@ -10,7 +10,7 @@ use crate::{
         master::WIPED_STORAGE,
     },
     metrics::marks::SimMark,
-    oracle::{Duties, Logs, Promises, Reference, RetainedLog, Rule, Timestamps, quorum::is_quorum},
+    oracle::{Duties, Invariant, Logs, Promises, Reference, RetainedLog, Timestamps, quorum::is_quorum},
     plan::{CorePlan, FaultKind, Plan, RecoveryPlan},
 };
 use crate::{plan::founders::CLUSTER, workloads::jobs::SCHEDULES};
@@ -86,7 +86,7 @@ impl World {
         let recovered = match master.disk.image.recover() {
             Ok(recovered) => recovered,
             Err(error) => {
-                self.ledger.fail(Rule::Contract, format!("node {}: {error}", at + 1));
+                self.ledger.report(Invariant::Contract, format!("node {}: {error}", at + 1));
                 return None;
             }
         };
@@ -102,7 +102,8 @@ impl World {
             let survivor = match RecoverySource::of((master.cluster, master.id, master.storage), recovered) {
                 Ok(survivor) => survivor,
                 Err((index, error)) => {
-                    self.ledger.fail(Rule::Contract, format!("node {}, entry {index}: {error}", at + 1));
+                    self.ledger
+                        .report(Invariant::Contract, format!("node {}, entry {index}: {error}", at + 1));
                     return None;
                 }
             };
@@ -115,7 +116,7 @@ impl World {
         match made {
             Ok((last, heir)) => Some(Start { from: at, masters, last, sessions: !recovery.snapshot, heir }),
             Err(error) => {
-                self.ledger.fail(Rule::Contract, format!("node {}: {error}", at + 1));
+                self.ledger.report(Invariant::Contract, format!("node {}: {error}", at + 1));
                 None
             }
         }
@@ -141,7 +142,7 @@ impl World {
         let committed = oracles.consensus.entry(oracles.consensus.frontier()).map(Entry::position);
         let Some(committed) = committed else { return };
         let held = own.holds(committed) || own.whole().is_some_and(|it| it.at.index >= committed.index);
-        self.ledger.hold(Rule::HeirComplete, !counts || held, || {
+        self.ledger.check(Invariant::HeirComplete, !counts || held, || {
             format!("node {} has the newest log of a majority, and lacks {committed:?}", start.from + 1)
         });
         self.marks.hit_if(start.last.index < committed.index, SimMark::RecoveryLoses);
@@ -188,7 +189,7 @@ impl World {
                 alone: start.heir.state.members().and_then(|it| it.get(self.masters[start.from].id)).cloned(),
             });
             let same = held.is_ok_and(|held| held.hash() == start.heir.state.hash());
-            self.ledger.hold(Rule::HeirWhole, same, || {
+            self.ledger.check(Invariant::HeirWhole, same, || {
                 format!(
                     "node {} goes on, and does not hold what its log up to {:?} makes",
                     start.from + 1,
@@ -197,7 +198,7 @@ impl World {
             });
             let lost = lost_record(&reference.state, &start.heir.state);
             self.ledger
-                .hold(Rule::HeirWhole, lost.is_none(), || format!("the new cluster has lost {lost:?}"));
+                .check(Invariant::HeirWhole, lost.is_none(), || format!("the new cluster has lost {lost:?}"));
 
             reference.inherits(start.heir.state.clone(), start.sessions);
             reference.stamps.recovered_at(self.ledger.time);

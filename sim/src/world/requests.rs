@@ -1,24 +1,27 @@
 //! Requests to masters, their answers, and calls to executors.
 
-use super::{World, describe, masters::fingerprint};
+use super::{World, describe, masters::fingerprint_of};
 use crate::{
     common::{
         endpoint::Endpoint,
         event::{Event, Origin},
-        outline,
         random::{Purpose, again, chance, draw, within},
         time::MILLISECOND,
+        v1_form,
         wire::{self, Answer, Either},
     },
     machines::{executor::place_of, master::Waiting},
     metrics::{marks::SimMark, option_coverage},
-    oracle::{Rule, answers, limit_refusals, reading::brief},
+    oracle::{
+        Invariant, answers, limit_refusals,
+        reading::{RequestView, brief},
+    },
     plan::MessageKind,
 };
 use bytes::Bytes;
 use quorate_core::{
-    FullInput, Input,
-    command::Command,
+    Input, NodeInput,
+    command::LogCommand,
     level::V2_LEVEL,
     raft::Role,
     types::{CallKey, ExecutorId, Index, JobId, LeaseId, RequestKey, SessionId, TaskKey},
@@ -38,21 +41,25 @@ impl World {
         if self.masters[at].node.is_none() {
             return self.answer(to, origin, None);
         }
-        let (request, added) = match Either::<pb::ClientRequest, v2::AddedRequest>::decode(bytes.clone()) {
-            Ok(Either::Released(request)) => {
+        let (request, in_v2) = match Either::<pb::ClientRequest, v2::AddedRequest>::decode(bytes.clone()) {
+            Ok(Either::V1(request)) => {
                 option_coverage::note_request(option_coverage::RELEASED_REQUEST, &request);
                 (request, None)
             }
-            Ok(Either::Added(added)) => {
-                option_coverage::note_request(option_coverage::ADDED_REQUEST, &added);
-                (outline::of_request(&added), Some(added))
+            Ok(Either::V2(in_v2)) => {
+                option_coverage::note_request(option_coverage::ADDED_REQUEST, &in_v2);
+                (v1_form::of_request(&in_v2), Some(in_v2))
             }
             Err(error) => {
-                return self.ledger.fail(Rule::Contract, format!("a request does not decode: {error}"));
+                return self
+                    .ledger
+                    .report(Invariant::Contract, format!("a request does not decode: {error}"));
             }
         };
         self.mark(9, to, 0, bytes);
-        self.line(Endpoint::Master(to), "asked", || format!("{} by {origin:?}", brief(&request)));
+        let view = RequestView { v1: &request, v2: in_v2.as_ref() };
+        self.line(Endpoint::Master(to), "asked", || format!("{} by {origin:?}", view.brief()));
+        let known_as = fingerprint_of(view);
         if let (Some(oracles), Some(Ask::Keys(call))) = (&mut self.oracles, &request.body) {
             oracles.reference.unrepeated.sent(call);
         }
@@ -61,17 +68,15 @@ impl World {
         let master = &mut self.masters[at];
         let key = master.request_key();
         let request = Box::new(request);
-        // A master may forward an added request in either package, and both have one outline.
-        let known_as =
-            if added.is_some() { fingerprint(&request.encode_to_vec()) } else { fingerprint(bytes) };
         *master.direct.entry(known_as).or_default() += 1;
         master.requests.insert(key, Waiting { origin, request: request.clone(), quorum_term, asked });
+        master.v2_requests.extend(in_v2.clone().map(|request| (key, request)));
         let logged_in = match origin {
             Origin::Client { client, attempt } => self.clients[usize::from(client)].caller(attempt),
             Origin::Agent { .. } => None,
         };
-        match (added, logged_in.or(self.root.as_ref()).cloned()) {
-            (Some(added), caller) => self.step_master(at, FullInput::Request(key, caller, Box::new(added))),
+        match (in_v2, logged_in.or(self.root.as_ref()).cloned()) {
+            (Some(in_v2), caller) => self.step_master(at, NodeInput::Request(key, caller, Box::new(in_v2))),
             (None, Some(caller)) => self.step_master(at, Input::RequestAs { key, caller, request }),
             (None, None) => self.step_master(at, Input::Request { key, request }),
         }
@@ -84,6 +89,7 @@ impl World {
         let found = waiting.iter().find(|(_, waiting)| waiting.origin == origin).map(|(key, _)| *key);
         if let Some(key) = found {
             waiting.remove(&key);
+            master.v2_requests.remove(&key);
             master.left.insert(key);
             self.mark(10, to, key.0, &[]);
             self.step_master(at, Input::RequestGone { key });
@@ -97,6 +103,8 @@ impl World {
         waiting: &Waiting,
         (reply, tail): (pb::ClientReply, v2::ReplyTail),
     ) {
+        let v2_request = self.masters[at].v2_requests.remove(&key);
+        let request = RequestView { v1: &waiting.request, v2: v2_request.as_ref() };
         let master = &self.masters[at];
         let reason = master.node.as_ref().map(|node| node.refusal_reason(key)).unwrap_or_default();
 
@@ -106,13 +114,13 @@ impl World {
         let answer = Answer { reply, tail, reason };
 
         let reply = &answer.reply;
-        if answers::confirmed(&waiting.request) {
+        if answers::needs_confirmation(request) {
             self.deposed(at, (waiting.quorum_term, waiting.asked), reply);
         }
-        limit_refusals::answered_with(
+        limit_refusals::check_answer(
             &mut self.ledger,
             &self.masters[at],
-            waiting,
+            request,
             (reply, reason),
             &self.plan.masters.flow(at),
         );
@@ -131,7 +139,7 @@ impl World {
             oracles.reference.launches.told(&mut self.ledger, beat);
         }
         self.line(Endpoint::Master(at as u8), "answer", || {
-            format!("{} to {:?}: {}", brief(&waiting.request), waiting.origin, describe::answer(&answer))
+            format!("{} to {:?}: {}", request.brief(), waiting.origin, describe::answer(&answer))
         });
         self.answer(at as u8, waiting.origin, Some(Bytes::from(answer.encode_to_vec())));
     }
@@ -159,13 +167,13 @@ impl World {
             return;
         }
         let ends = |index: &u64| {
-            let entry = raft.entry(Index(*index)).and_then(|entry| outline::proposal_in(&entry.data));
+            let entry = raft.entry(Index(*index)).and_then(|entry| wire::proposal(&entry.data));
             entry.is_some_and(
-                |entry| matches!(&entry.command, Command::ExpireLeases { leases } if leases.contains(&lease)),
+                |entry| matches!(&entry.command, LogCommand::ExpireLeases { leases } if leases.contains(&lease)),
             )
         };
         let ended = (state.index().0 + 1..=self.masters[at].ended_at.0).find(ends);
-        self.ledger.hold(Rule::LeaseStaysLost, ended.is_none(), || {
+        self.ledger.check(Invariant::LeaseStaysLost, ended.is_none(), || {
             format!(
                 "leader {} acknowledges {}, whose lease {lease} entry {ended:?} ends",
                 at + 1,
@@ -191,7 +199,7 @@ impl World {
         let Some(job) = JobId::parse(&key.job) else { return };
         let task = state.task(&TaskKey { job, number: key.number });
         let holds = task.is_some_and(|task| task.epoch == key.epoch && task.executor == header.executor);
-        self.ledger.hold(Rule::CallCurrent, holds, || {
+        self.ledger.check(Invariant::CallCurrent, holds, || {
             format!("node {} sends {}; the task is {task:?}", at + 1, describe::call(call))
         });
     }
@@ -206,21 +214,22 @@ impl World {
         }
     }
 
-    /// With `added`, that is what is sent, and `call` is its outline.
+    /// With `in_v2`, that is what is sent, and `call` is its form in `quorate.v1`.
     pub(super) fn call(
         &mut self,
         at: usize,
         (key, address): (CallKey, &str),
         call: &pb::ExecutorCall,
-        added: Option<&v2::PreDispatchRequest>,
+        in_v2: Option<&v2::PreDispatchRequest>,
     ) {
         let place = at as u8;
         self.call_current(at, call);
         let master = &mut self.masters[at];
         let run = master.run;
         let fresh = master.calls.insert(key);
-        self.ledger.hold(Rule::Contract, fresh, || format!("node {}: call key {key} is used twice", at + 1));
-        let bytes = wire::encode(call, added);
+        self.ledger
+            .check(Invariant::Contract, fresh, || format!("node {}: call key {key} is used twice", at + 1));
+        let bytes = wire::encode(call, in_v2);
         self.mark(12, place, key.0, &bytes);
         self.line(Endpoint::Master(place), "call", || format!("{address} {}", describe::call(call)));
         if let Some(to) = place_of(address).filter(|to| usize::from(*to) < self.executors.len()) {
@@ -255,7 +264,9 @@ impl World {
         let reply = match reply.map(|reply| pb::ExecutorCallReply::decode(reply.clone())).transpose() {
             Ok(reply) => reply.map(Box::new),
             Err(error) => {
-                return self.ledger.fail(Rule::Contract, format!("a call's answer does not decode: {error}"));
+                return self
+                    .ledger
+                    .report(Invariant::Contract, format!("a call's answer does not decode: {error}"));
             }
         };
         self.mark(13, to, key.0, &[u8::from(reply.is_some())]);

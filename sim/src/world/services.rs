@@ -3,12 +3,12 @@
 use super::World;
 use crate::{
     common::{event::Event, fixtures::BACKLOG},
-    oracle::AddedRule,
+    oracle::Invariant,
     plan::ActionKind,
     workloads::website::MISSING_IMAGE,
 };
 use quorate_core::{
-    agent::{Agent, FullAgentInput, ProcessEvent},
+    agent::{Agent, ExecutorInput, ProcessEvent},
     types::{AttemptId, Time},
 };
 use quorate_proto::{v1 as pb, v2};
@@ -44,13 +44,13 @@ impl World {
                 .iter()
                 .find(|old| old.1 != pb::AttemptPhase::Parked && !agent.attempts().any(|new| new == **old));
             let is_late = executor.lease_until <= now.time;
-            self.ledger.hold_added(AddedRule::RunsOn, lost.is_none() || is_late, || {
+            self.ledger.check(Invariant::RunsOn, lost.is_none() || is_late, || {
                 format!("machine {place} loses {lost:?} in its upgrade")
             });
 
             // Answers have ended with the connections of the last program.
             let held =
-                executor.take_held().into_iter().filter(|it| !matches!(it, FullAgentInput::Reply { .. }));
+                executor.take_held().into_iter().filter(|it| !matches!(it, ExecutorInput::Reply { .. }));
             Vec::from_iter(held).into_iter().for_each(|input| executor.hold(input));
             executor.asked.clear();
             executor.beat_at = Time(0);
@@ -96,7 +96,7 @@ impl World {
             self.oracles.as_ref().filter(|_| is_spoiled && attempt.task.job.as_str() == BACKLOG)
         {
             let failures = oracles.reference.state.task(&attempt.task).map_or(0, |task| task.failures);
-            self.ledger.hold_added(AddedRule::RoomFirst, failures < 2, || {
+            self.ledger.check(Invariant::RoomFirst, failures < 2, || {
                 format!("{attempt} has its last try where it always fails")
             });
         }
@@ -130,7 +130,7 @@ impl World {
         attempt: AttemptId,
         order: u64,
         image: &str,
-    ) -> FullAgentInput {
+    ) -> ExecutorInput {
         let moved = format!("sha256:{:064x}", self.time);
         let (tag, digest) = image.split_once('@').unwrap_or((image, &moved));
 
@@ -140,11 +140,11 @@ impl World {
             self.availability.has_fetched(at as u8, tag);
             Ok(digest.to_owned())
         };
-        FullAgentInput::Fetched { attempt, order, digest }
+        ExecutorInput::Fetched { attempt, order, digest }
     }
 
     /// Tells an agent what an attempt that it has taken over uses.
-    pub(super) fn measured(attempt: &AttemptId) -> FullAgentInput {
+    pub(super) fn measured(attempt: &AttemptId) -> ExecutorInput {
         let mut usage = v2::Usage::default();
         usage.cpu = 250;
         usage.memory_bytes = 1 << 20;
@@ -163,6 +163,6 @@ impl World {
         measured.used = Some(usage);
         measured.asked = Some(usage);
         measured.tasks.push(task);
-        FullAgentInput::Measured(Box::new(measured))
+        ExecutorInput::Measured(Box::new(measured))
     }
 }

@@ -8,7 +8,7 @@ use crate::{
     common::{endpoint::Endpoint, event::Event, time::MILLISECOND},
     machines::{executor::Executor, master::Master},
     metrics::marks::SimMark,
-    oracle::{AddedRule, Rule, keys::unswept_key, pages::kept_room, reading::job_ended},
+    oracle::{Invariant, keys::unswept_key, pages::kept_room, reading::job_ended},
     plan::{CorePlan, FaultKind, Operation, between, both_ways},
     workloads::client::Client,
 };
@@ -246,8 +246,8 @@ impl World {
         let still = still && unaware.is_none();
         if open.is_empty() && still && self.begun() {
             self.finished = true;
-            self.ledger.hold(Rule::Liveness, true, String::new);
-            self.ledger.hold(Rule::RemovedTold, true, String::new);
+            self.ledger.check(Invariant::Liveness, true, String::new);
+            self.ledger.check(Invariant::RemovedTold, true, String::new);
             self.note("whole", || "every job has ended, all replicas agree".to_owned());
             return;
         }
@@ -267,13 +267,12 @@ impl World {
                 return;
             }
             if let Some(unaware) = unaware {
-                self.ledger.fail(Rule::RemovedTold, unaware);
+                self.ledger.report(Invariant::RemovedTold, unaware);
                 return;
             }
             if let Some((id, _, _)) = open.iter().find(|(id, _, _)| self.has_yet_to_rest(id)) {
-                self.ledger.hold_added(AddedRule::ZeroRests, false, || {
-                    format!("job {id} has no tasks, and a process")
-                });
+                self.ledger
+                    .check(Invariant::ZeroRests, false, || format!("job {id} has no tasks, and a process"));
                 return;
             }
             let open: Vec<String> =
@@ -283,7 +282,7 @@ impl World {
                 since / MILLISECOND,
                 open.join(", ")
             );
-            self.ledger.fail(Rule::Liveness, message);
+            self.ledger.report(Invariant::Liveness, message);
             return;
         }
         self.queue.push(self.time + LOOK, Event::SettleCheck);

@@ -3,7 +3,7 @@
 use super::World;
 use crate::{
     common::{fixtures::HOLDER_LUCK, time::MILLISECOND},
-    oracle::{AddedRule, quorum::is_quorum},
+    oracle::{Invariant, quorum::is_quorum},
     plan::{Action, ActionKind, EtcdStep, FaultKind, Operation, Plan},
 };
 use quorate_core::{
@@ -96,7 +96,7 @@ impl World {
         if let Some((at, term)) = promise.leader.filter(|leader| Some(*leader) != serving) {
             let is_fast = |master: usize| self.masters[master].slow.is_empty();
             let has_faster_peers = !is_fast(at) && is_quorum(self.membership(), is_fast);
-            self.ledger.hold_added(AddedRule::SlowButSteady, has_faster_peers, || {
+            self.ledger.check(Invariant::SlowButSteady, has_faster_peers, || {
                 format!("node {} no longer leads term {term}, and no quorum has faster disks", at + 1)
             });
             promise.lost_at = Some(self.time);
@@ -109,7 +109,7 @@ impl World {
             // The first election follows the bootstrap.
             let elections = ELECTIONS + u64::from(promise.lost_at.is_none());
             let waited = self.time - promise.lost_at.unwrap_or(0);
-            self.ledger.hold_added(AddedRule::SlowButSteady, waited <= elections * promise.election, || {
+            self.ledger.check(Invariant::SlowButSteady, waited <= elections * promise.election, || {
                 format!("no leader has served for {} ms", waited / MILLISECOND)
             });
 
@@ -145,7 +145,7 @@ impl World {
         } else {
             lease.ttl == 0 || silence < ttl.max(KEY_LEASE_GRACE_MS * MILLISECOND) + promise.election
         };
-        self.ledger.hold_added(AddedRule::SlowButSteady, holds, || {
+        self.ledger.check(Invariant::SlowButSteady, holds, || {
             let [ttl, silence, latency] = [ttl, silence, latency].map(|time| time / MILLISECOND);
             format!(
                 "a lease of {ttl} ms is renewed after {silence} ms, and {latency} ms later it has {} s",
@@ -157,7 +157,7 @@ impl World {
     /// An executor has lost its lease, and kills its tasks.
     pub(super) fn check_lease_kept(&mut self, executor: u8) {
         let Some(promise) = self.slow_hardware.as_ref().filter(|_| !self.settling) else { return };
-        self.ledger.hold_added(AddedRule::SlowButSteady, self.time <= promise.excused_until, || {
+        self.ledger.check(Invariant::SlowButSteady, self.time <= promise.excused_until, || {
             format!("executor {executor} loses its lease, although a leader could have renewed it")
         });
         self.count("lease lost in a slow failover");

@@ -6,14 +6,14 @@
 
 use super::World;
 use crate::{
-    common::{endpoint::Endpoint, event::Event, outline, time::MILLISECOND},
+    common::{endpoint::Endpoint, event::Event, time::MILLISECOND, wire},
     machines::master::Master,
     metrics::{marks::SimMark, situation::Situation},
-    oracle::{Rule, answers::is_stale_read, quorum::is_quorum},
+    oracle::{Invariant, answers::is_stale_read, quorum::is_quorum},
 };
 use quorate_core::{
     Input, Node,
-    command::{Command, Proposal},
+    command::{LogCommand, LogProposal},
     point::FaultPoint,
     raft::Role,
     types::{Index, NodeId, Term},
@@ -60,7 +60,7 @@ impl World {
             true => differs || !self.can_know() || self.oracles.is_none(),
             false => !self.wronged.is_empty(),
         };
-        self.ledger.hold(Rule::StateJudged, reason, || {
+        self.ledger.check(Invariant::StateJudged, reason, || {
             format!(
                 "node {} takes no part: {divergence:?}; it has {own:x?}, the log gives {right:x?}; wrong: {:?}",
                 at + 1,
@@ -138,7 +138,7 @@ impl World {
         };
         let majority =
             hashes.values().chain([&own]).any(|hash| is_quorum(&membership, |place| has(hash, place)));
-        self.ledger.hold(Rule::StateJudged, !majority, || {
+        self.ledger.check(Invariant::StateJudged, !majority, || {
             format!("node {} leads, and says nothing of what a majority has at {index}", at + 1)
         });
     }
@@ -151,7 +151,7 @@ impl World {
         let Some(judged) = raft.judged().filter(|_| raft.role() == Role::Leader) else { return };
         let own = raft.checkpoint_at(judged.index).map(|(_, hash)| hash);
         let term = raft.term();
-        self.ledger.hold(Rule::StateJudged, own.is_none() || own == judged.hash, || {
+        self.ledger.check(Invariant::StateJudged, own.is_none() || own == judged.hash, || {
             format!("node {} leads on with {own:x?}, and says {judged:x?}", at + 1)
         });
         let right = self.oracles.as_ref().and_then(|it| it.reference.hash_at(judged.index));
@@ -165,8 +165,8 @@ impl World {
         let told = |node: &Node, other: NodeId| {
             let raft = node.raft();
             let about = |index| {
-                let proposal = raft.entry(Index(index)).and_then(|entry| outline::proposal_in(&entry.data));
-                matches!(proposal, Some(Proposal { command: Command::RaiseAlarm { alarm }, .. }) if alarm.node == other.0)
+                let proposal = raft.entry(Index(index)).and_then(|entry| wire::proposal(&entry.data));
+                matches!(proposal, Some(LogProposal { command: LogCommand::RaiseAlarm { alarm }, .. }) if alarm.node == other.0)
             };
             node.state().alarms().any(|alarm| alarm.node == other.0)
                 || (node.state().index().0 + 1..=raft.last_index().0).any(about)
@@ -193,7 +193,7 @@ impl World {
             return;
         }
         let patience = self.timing.election_max.as_nanos() as u64;
-        self.ledger.hold(Rule::StateJudged, time - since <= patience, || {
+        self.ledger.check(Invariant::StateJudged, time - since <= patience, || {
             format!("node {} leads, knows that node {} differs, and raises no alarm", at + 1, found.1)
         });
     }
@@ -206,7 +206,7 @@ impl World {
             Some(Peer::VoteReply(reply)) => reply.granted,
             _ => false,
         };
-        self.ledger.hold(Rule::DoubterQuiet, !elects, || {
+        self.ledger.check(Invariant::DoubterQuiet, !elects, || {
             format!("node {} takes no part ({divergence:?}), and says {:?}", at + 1, envelope.body)
         });
     }
@@ -220,7 +220,7 @@ impl World {
     ) {
         let Some(divergence) = self.masters[at].divergence else { return };
         let serves = is_stale_read(request) && !matches!(reply.body, Some(Body::Refusal(_)) | None);
-        self.ledger.hold(Rule::DoubterQuiet, !serves, || {
+        self.ledger.check(Invariant::DoubterQuiet, !serves, || {
             format!("node {} takes no part ({divergence:?}), and answers {request:?}", at + 1)
         });
     }

@@ -4,16 +4,16 @@ use super::World;
 use crate::{
     common::{
         endpoint::Endpoint,
-        event::{Event, FullEvent},
-        outline,
+        event::{Event, WorldEvent},
         random::{Purpose, draw, within},
         time::MICROSECOND,
+        v1_form,
     },
     machines::{bookkeeping::Batch, master::Master, value_files::ValueNews},
     metrics::marks::SimMark,
-    oracle::{Rule, disk_space},
+    oracle::{Invariant, disk_space},
 };
-use quorate_core::{FullInput, Input, Node, limits::TURN_INPUTS, raft::Role, types::Time};
+use quorate_core::{Input, Node, NodeInput, limits::TURN_INPUTS, raft::Role, types::Time};
 use quorate_proto::v1 as pb;
 use std::borrow::Cow;
 
@@ -21,7 +21,7 @@ use std::borrow::Cow;
 const HELD_INPUTS: usize = 20_000;
 
 impl World {
-    pub(super) fn step_master(&mut self, at: usize, input: impl Into<FullInput>) {
+    pub(super) fn step_master(&mut self, at: usize, input: impl Into<NodeInput>) {
         let input = input.into();
         let master = &mut self.masters[at];
         if master.node.is_none() {
@@ -38,16 +38,16 @@ impl World {
         if slow > 0 || master.busy_until > self.time {
             self.marks.hit_if(master.busy_until > self.time, SimMark::SlowProcessorQueued);
             master.busy_until = master.busy_until.max(self.time) + slow.max(1) * MICROSECOND;
-            let event = FullEvent::Step { master: at as u8, run: master.run, input: Box::new(input) };
+            let event = WorldEvent::Step { master: at as u8, run: master.run, input: Box::new(input) };
             return self.queue.push(master.busy_until, event);
         }
         self.take(at, input);
     }
 
     /// Handles an input, in a batch if the master uses them. A deadline ends the batch.
-    fn take(&mut self, at: usize, input: FullInput) {
+    fn take(&mut self, at: usize, input: NodeInput) {
         let most = self.plan.masters.batch_most_us(at);
-        if matches!(input, FullInput::Released(Input::Deadline))
+        if matches!(input, NodeInput::Released(Input::Deadline))
             || (most == 0 && self.masters[at].batch.is_none())
         {
             return self.give(at, input, false);
@@ -75,7 +75,7 @@ impl World {
     }
 
     /// Feeds another input of the open batch.
-    fn feed(&mut self, at: usize, input: FullInput) {
+    fn feed(&mut self, at: usize, input: NodeInput) {
         if let Some(batch) = &mut self.masters[at].batch {
             batch.inputs += 1;
         }
@@ -106,17 +106,17 @@ impl World {
     }
 
     /// The only place that changes a node. `fed`: more inputs of the same batch follow.
-    fn give(&mut self, at: usize, input: FullInput, fed: bool) {
-        let mut outline = outline::of_input(&input);
+    fn give(&mut self, at: usize, input: NodeInput, fed: bool) {
+        let mut seen = v1_form::of_input(&input);
         // A message of another cluster must not justify anything that the node does.
-        if matches!(&*outline, Input::Peer(envelope) if envelope.cluster != self.masters[at].cluster.0) {
-            outline = Cow::Owned(Input::Peer(Box::default()));
+        if matches!(&*seen, Input::Peer(envelope) if envelope.cluster != self.masters[at].cluster.0) {
+            seen = Cow::Owned(Input::Peer(Box::default()));
         }
         if self.oracles.is_some() {
-            self.note_state_hash(at, &outline);
+            self.note_state_hash(at, &seen);
             self.note_level_in_use(at);
         }
-        let refused = match &*outline {
+        let refused = match &*seen {
             Input::SnapshotChunkRefused { at, number } => Some((*at, *number)),
             _ => None,
         };
@@ -131,15 +131,15 @@ impl World {
         master.handed_over = node.raft().transferring().is_some();
         master.short = disk_space::refused_for(node.state()).is_some();
         if let Some(oracles) = &mut self.oracles {
-            oracles.contact.takes(master, now.time, &outline);
-            oracles.logs.takes(master, &outline, &self.plan.masters);
-            oracles.retained_log.takes(master, &outline);
-            oracles.promises.takes(master, &outline);
-            oracles.duties.takes(master, now.time, &outline);
+            oracles.contact.takes(master, now.time, &seen);
+            oracles.logs.takes(master, &seen, &self.plan.masters);
+            oracles.retained_log.takes(master, &seen);
+            oracles.promises.takes(master, &seen);
+            oracles.duties.takes(master, now.time, &seen);
         }
         let Some(node) = &mut master.node else { return };
         if let Some(tape) = &mut master.tape {
-            tape.full_input(now, &input, fed);
+            tape.record_input(now, &input, fed);
         }
         let reads = master.values.reads();
         for news in master.values.news.drain(..) {
@@ -151,7 +151,7 @@ impl World {
                 }
             }
         }
-        let mut step = |input| if fed { node.feed_full(now, input) } else { node.step_full(now, input) };
+        let mut step = |input| if fed { node.process_batched(now, input) } else { node.process(now, input) };
         match &mut self.cost {
             Some(cost) => {
                 let mut input = Some(input);
@@ -163,18 +163,19 @@ impl World {
             }
             None => step(input),
         }
-        self.ledger.hold(Rule::NeverWaitsForDisk, master.values.reads() == reads, || {
+        self.ledger.check(Invariant::NeverWaitsForDisk, master.values.reads() == reads, || {
             format!("node {} reads a value file within a step", at + 1)
         });
         if let (Some(refused), Some(node)) = (refused, &self.masters[at].node) {
             let (id, waits) = (at + 1, node.raft().storing() == Some(refused));
-            self.ledger.hold(Rule::RefusedHeard, !waits, || format!("node {id} waits for chunk {refused:?}"));
+            self.ledger
+                .check(Invariant::RefusedHeard, !waits, || format!("node {id} waits for chunk {refused:?}"));
         }
         self.stepped(at);
     }
 
     /// A slow processor handles an input.
-    pub(super) fn slow_step(&mut self, place: u8, run: u64, input: FullInput) {
+    pub(super) fn slow_step(&mut self, place: u8, run: u64, input: NodeInput) {
         let at = usize::from(place);
         let master = &mut self.masters[at];
         if master.node.is_none() || master.run != run {
@@ -270,11 +271,11 @@ impl World {
         self.follow_level(at);
         // Taken out of the master, because a node that stops ends its run while its outputs are handled.
         let mut tape = self.masters[at].tape.take();
-        while let Some(output) = self.masters[at].node.as_mut().and_then(Node::poll_full) {
+        while let Some(output) = self.masters[at].node.as_mut().and_then(Node::next_output) {
             if let Some(tape) = &mut tape {
-                tape.full_output(&output);
+                tape.record_output(&output);
             }
-            self.full_output(at, output);
+            self.handle_output(at, output);
         }
         if let Some(mut tape) = tape {
             tape.end();
@@ -329,8 +330,8 @@ impl World {
 const CLIENTS: u8 = 2;
 
 /// The priority of an input: finished writes and control messages first, then keep-alives, then clients' requests.
-fn lane_of(input: &FullInput) -> u8 {
-    match &*outline::of_input(input) {
+fn lane_of(input: &NodeInput) -> u8 {
+    match &*v1_form::of_input(input) {
         Input::Request { request, .. } | Input::RequestAs { request, .. } => {
             let keeps = matches!(
                 request.body,

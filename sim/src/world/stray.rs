@@ -11,19 +11,19 @@ use crate::{
     common::{
         endpoint::Endpoint,
         event::Event,
-        outline,
         random::{Purpose, draw},
         time::MILLISECOND,
+        v1_form,
         wire::{self, Either},
     },
     machines::disk::Image,
-    oracle::Rule,
+    oracle::Invariant,
     plan::founders::member,
 };
 use bytes::Bytes;
 use core::time::Duration;
 use quorate_core::{
-    Config, FullInput, FullOutput, Input, Node, Output,
+    Config, Input, Node, NodeInput, NodeOutput, Output,
     level::HISTORIES_LEVEL,
     types::{NodeId, Now, StorageId, Time},
 };
@@ -50,40 +50,40 @@ pub(super) struct Stray {
 impl Stray {
     pub(super) fn start(config: Config, image: Image, seed: u64, now: Now) -> Self {
         let recovered = image.recover().expect("the directory is not damaged");
-        let node = Node::full(config, recovered, seed, now, None);
+        let node = Node::start(config, recovered, seed, now, None);
         let provenance = v2::Provenance::default();
         Self { node, now, image, provenance, peers: Vec::new(), served: 0, has_stepped: false }
     }
 
-    /// Returns the messages that the node sends: each one's outline, and its bytes.
-    pub(super) fn step(&mut self, after: Duration, input: FullInput) -> Vec<(pb::Envelope, Bytes)> {
+    /// Returns the messages that the node sends: each one's form in `quorate.v1`, and its bytes.
+    pub(super) fn step(&mut self, after: Duration, input: NodeInput) -> Vec<(pb::Envelope, Bytes)> {
         self.has_stepped = true;
         self.now.time = self.now.time + after;
         let mut inputs = vec![input];
         let mut sent = Vec::new();
 
         loop {
-            while let Some(output) = self.node.poll_full() {
-                let (envelope, added) = match output {
-                    FullOutput::Released(Output::Send { envelope, .. }) => (*envelope, None),
-                    FullOutput::Send { envelope, .. } => (outline::of_envelope(&envelope), Some(*envelope)),
-                    FullOutput::Released(Output::Write(write)) => {
+            while let Some(output) = self.node.next_output() {
+                let (envelope, in_v2) = match output {
+                    NodeOutput::Released(Output::Send { envelope, .. }) => (*envelope, None),
+                    NodeOutput::Send { envelope, .. } => (v1_form::of_envelope(&envelope), Some(*envelope)),
+                    NodeOutput::Released(Output::Write(write)) => {
                         self.image.apply(&write).expect("a write follows the log");
                         inputs.insert(0, Input::WriteDone { io: write.io }.into());
                         continue;
                     }
-                    FullOutput::Released(Output::Members(members)) => {
+                    NodeOutput::Released(Output::Members(members)) => {
                         self.peers = members.keys().copied().collect();
                         continue;
                     }
-                    FullOutput::Released(Output::Reply { reply, .. }) | FullOutput::Reply { reply, .. } => {
+                    NodeOutput::Released(Output::Reply { reply, .. }) | NodeOutput::Reply { reply, .. } => {
                         let is_refused = matches!(reply.body, Some(pb::client_reply::Body::Refusal(_)));
                         self.served += u64::from(!is_refused);
                         continue;
                     }
                     _ => continue,
                 };
-                let bytes = wire::encode(&envelope, added.as_ref());
+                let bytes = wire::encode(&envelope, in_v2.as_ref());
                 sent.push((envelope, bytes));
             }
 
@@ -92,16 +92,16 @@ impl Stray {
             }
 
             let Some(input) = inputs.pop() else { return sent };
-            self.node.step_full(self.now, input);
+            self.node.process(self.now, input);
         }
     }
 }
 
 /// The input for a message between masters.
-pub(super) fn as_input(bytes: Bytes) -> FullInput {
+pub(super) fn as_input(bytes: Bytes) -> NodeInput {
     match Either::decode(bytes).expect("a master's message decodes") {
-        Either::Released(envelope) => Input::Peer(Box::new(envelope)).into(),
-        Either::Added(envelope) => FullInput::Peer(Box::new(envelope)),
+        Either::V1(envelope) => Input::Peer(Box::new(envelope)).into(),
+        Either::V2(envelope) => NodeInput::Peer(Box::new(envelope)),
     }
 }
 
@@ -149,19 +149,19 @@ impl World {
         let input = as_input(bytes);
 
         let is_told = stray.node.state().members().is_some()
-            && matches!(&input, FullInput::Peer(envelope)
+            && matches!(&input, NodeInput::Peer(envelope)
                 if matches!(&envelope.body, Some(v2::envelope::Body::History(it)) if it.members.is_some()));
         let mut sent = stray.step(self.timing.heartbeat, input);
 
         let raft = stray.node.raft();
         let only_greets =
             sent.iter().all(|(it, _)| matches!(it.body, None | Some(pb::envelope::Body::Hello(_))));
-        self.ledger.hold(
-            Rule::NoVoteWiped,
+        self.ledger.check(
+            Invariant::NoVoteWiped,
             only_greets && raft.leader().is_none_or(|it| it == NodeId(1)),
             || "a founder that has bootstrapped again takes part in another history".to_owned(),
         );
-        self.ledger.hold(Rule::NoVoteWiped, !is_told || !raft.has_vote(), || {
+        self.ledger.check(Invariant::NoVoteWiped, !is_told || !raft.has_vote(), || {
             "a founder that has bootstrapped again has met its cluster, and is not fenced".to_owned()
         });
         if is_told {

@@ -9,7 +9,7 @@ use crate::{
     },
     machines::{disk::StoredSnapshot, value_files::ValueNews},
     metrics::marks::SimMark,
-    oracle::{AddedRule, Rule},
+    oracle::Invariant,
 };
 use bytes::Bytes;
 use quorate_core::{
@@ -35,8 +35,10 @@ impl World {
         }
 
         self.masters[at].values.move_into_files(state.clone(), self.value_luck(at)).unwrap_or_else(|error| {
-            self.ledger
-                .fail(Rule::ValuesStored, format!("node {} cannot start from a checkpoint: {error}", at + 1));
+            self.ledger.report(
+                Invariant::ValuesStored,
+                format!("node {} cannot start from a checkpoint: {error}", at + 1),
+            );
             state
         })
     }
@@ -53,7 +55,7 @@ impl World {
         let (bytes, stored) = self.masters[at].values.save(checkpoint, self.value_luck(at));
         let chunks = Vec::from_iter(bytes.chunks(chunk_bytes).map(Bytes::copy_from_slice));
         let error = State::decode(chunks.iter().cloned()).err();
-        self.ledger.hold(Rule::ValuesStored, error.is_none(), || {
+        self.ledger.check(Invariant::ValuesStored, error.is_none(), || {
             format!("the files of node {} are not its state: {error:?}", at + 1)
         });
 
@@ -99,8 +101,8 @@ impl World {
         if is_only_fault && u128::from(self.time - since) > 2 * self.timing.election_max.as_nanos() {
             let leader = self.leader();
             self.masters[at].values.held_since = None;
-            self.ledger.hold_added(
-                AddedRule::ReadHangPassed,
+            self.ledger.check(
+                Invariant::ReadHangPassed,
                 leader.is_some_and(|it| usize::from(it) != at),
                 || {
                     format!(
@@ -156,8 +158,10 @@ impl World {
                 }
                 Ok(result) => self.disk_later(at, times, DiskEvent::ValuesRead(result)),
                 Err(result) => {
-                    self.ledger
-                        .fail(Rule::ValuesStored, format!("node {} lacks a value: {result:?}", at + 1));
+                    self.ledger.report(
+                        Invariant::ValuesStored,
+                        format!("node {} lacks a value: {result:?}", at + 1),
+                    );
                 }
             }
         }

@@ -11,7 +11,7 @@ use std::{
 };
 
 /// The folders of the crates that are checked.
-const CRATES: [&str; 11] = [
+const CRATES: [&str; 12] = [
     "core",
     "proto",
     "net",
@@ -21,6 +21,7 @@ const CRATES: [&str; 11] = [
     "net/worker",
     "bin",
     "fuzz",
+    "sim",
     "sim/migration",
     "sim/scenario",
 ];
@@ -35,14 +36,22 @@ const NAMES: &str = "\
     apply_full apply_offline check_applied check_touched query_added \
     Node::full Agent::full Worker::full step_full feed_full poll_full poll_output \
     AddedCall call_added call_full request_full \
-    FullAttempt FullMigration FullWorkerError run_full record_full";
+    FullAttempt FullMigration FullWorkerError run_full record_full \
+    FullStep begin_full next_full_step take_full \
+    CoverageMark Failpoint mark::hit mark::hit_if mark::hit_when \
+    AddedRule FullRule FullViolation FullOutcome FullPlan hold_added full_violation full_plan check_full";
 
 /// The files that may use one of the [`NAMES`].
-const EXCEPTIONS: [(&str, &str); 2] = [
-    // The released `Output::Trace` holds one.
+const EXCEPTIONS: [(&str, &str); 7] = [
+    // Released variants, fields and parameters have these types.
     ("core/src/contract.rs", "TraceEvent"),
+    ("core/src/contract.rs", "Failpoint"),
+    ("sim/src/machines/master.rs", "Failpoint"),
+    ("sim/src/metrics/latency.rs", "TraceEvent"),
+    ("sim/src/oracle/reference.rs", "TraceEvent"),
     // The election library has a method of this name, which is current.
     ("net/election/src/driver.rs", "poll_output"),
+    ("sim/src/workloads/election/mod.rs", "poll_output"),
 ];
 
 /// The crate of a file, if it is one of [`CRATES`]. The path is relative to the root.
@@ -56,7 +65,7 @@ fn is_adapter(file: &Path) -> bool {
 }
 
 fn is_test(file: &Path) -> bool {
-    file.with_extension("").iter().any(|part| part == "tests")
+    file.with_extension("").iter().any(|part| part.to_string_lossy().ends_with("tests"))
 }
 
 /// The Rust files in the `src` of a crate, relative to the root.

@@ -6,7 +6,7 @@ use super::ExitStatus;
 use clap::Args;
 use pb::{client_reply::Body, client_request::Body as Ask};
 use quorate_core::{
-    FullInput, FullOutput, Input, Output,
+    Input, NodeInput, NodeOutput, Output,
     contract::LeaseTimes,
     limits::{FLEET, PREEMPTION_DELAY_MS, SEGMENTS, SOURCES, TURN_INPUTS, WORKER_STOP_MS, WORKER_TTL_MS},
     offer,
@@ -66,13 +66,13 @@ impl Leader {
     }
 
     /// Takes inputs as a driver does, and goes on until nothing is left to do at this time.
-    fn turn(&mut self, mut inputs: Vec<FullInput>) {
+    fn turn(&mut self, mut inputs: Vec<NodeInput>) {
         while !inputs.is_empty() {
             let start = Instant::now();
             inputs = self.master.turn(self.now, inputs, |output| {
                 let (key, reply, tail) = match output {
-                    FullOutput::Released(Output::Reply { key, reply }) => (key, reply, Box::default()),
-                    FullOutput::Reply { key, reply, tail, .. } => (key, reply, tail),
+                    NodeOutput::Released(Output::Reply { key, reply }) => (key, reply, Box::default()),
+                    NodeOutput::Reply { key, reply, tail, .. } => (key, reply, tail),
                     _ => return,
                 };
 
@@ -101,7 +101,7 @@ impl Leader {
     fn send<R>(
         &mut self,
         requests: impl IntoIterator<Item = R>,
-        input: impl Fn(RequestKey, pb::RequestId, R) -> FullInput,
+        input: impl Fn(RequestKey, pb::RequestId, R) -> NodeInput,
     ) {
         let mut inputs = Vec::new();
         for request in requests {

@@ -4,11 +4,11 @@ use super::{ExitStatus, Leader};
 use crate::workloads::segments::Rows;
 use pb::{ParticipantRole, client_request::Body as Ask};
 use quorate_core::{
-    FullInput,
+    NodeInput,
     limits::{DEMANDED_SEGMENTS, DEMANDS, PARTICIPANT_TTL_MS, ROOM_MS},
 };
 use quorate_proto::{
-    calls::{AddedCall, Call},
+    calls::{Call, CallV2},
     message, v1 as pb, v2,
 };
 use std::time::Duration;
@@ -22,11 +22,11 @@ const REPORTS_OF_TURN: usize = 8;
 
 impl Leader {
     /// Makes requests of `quorate.v2`, and returns their replies in their order.
-    fn call_added<C: AddedCall>(&mut self, requests: impl IntoIterator<Item = C>) -> Vec<C::Reply> {
+    fn call_v2<C: CallV2>(&mut self, requests: impl IntoIterator<Item = C>) -> Vec<C::Reply> {
         self.send(requests, |key, id, request| {
             let mut request: v2::AddedRequest = request.into();
             request.id_field_mut().into_iter().for_each(|field| *field = Some(id));
-            FullInput::Request(key, None, Box::new(request))
+            NodeInput::Request(key, None, Box::new(request))
         });
 
         self.replies.sort_by_key(|(key, _)| *key);
@@ -57,12 +57,12 @@ impl Leader {
                 memory_bytes: memory_bytes
             })
         };
-        self.call_added((0..count).map(join)).into_iter().map(|participant| participant.id).collect()
+        self.call_v2((0..count).map(join)).into_iter().map(|participant| participant.id).collect()
     }
 
     /// Each sends a heartbeat with this tick.
     fn beat(&mut self, participants: &[u64], tick: u64) -> Vec<v2::ParticipantHeartbeatReply> {
-        self.call_added(
+        self.call_v2(
             participants
                 .iter()
                 .map(|id| message!(v2::ParticipantHeartbeatRequest { participant: *id, tick: tick })),
@@ -93,7 +93,7 @@ impl Leader {
                 for report in answers.map(report).collect::<Vec<_>>() {
                     is_done = false;
                     loaded += report.loaded.len() as u64;
-                    self.call_added([report]);
+                    self.call_v2([report]);
                 }
             }
             if is_done {
@@ -129,7 +129,7 @@ impl Leader {
 
     fn served(&mut self) -> u64 {
         let describe = message!(v2::DescribePartitionRequest { collection: COLLECTION.to_owned() });
-        self.call_added([describe])[0].statistics.unwrap_or_default().served
+        self.call_v2([describe])[0].statistics.unwrap_or_default().served
     }
 }
 
@@ -147,13 +147,13 @@ pub(super) fn run(mut leader: Leader, segments: u64) -> ExitStatus {
 
     let nodes = leader.join(ParticipantRole::QueryNode, segments / SEGMENTS_OF_NODE, memory_bytes);
     let load = message!(v2::LoadRequest { collection: COLLECTION.to_owned() });
-    leader.phase("segments are placed", segments, |it| _ = it.call_added([load]));
+    leader.phase("segments are placed", segments, |it| _ = it.call_v2([load]));
     leader.phase("segments are loaded", segments, |it| {
         assert_eq!(it.obey(&nodes), segments, "each is loaded once");
     });
 
     let (dead, living) = nodes.split_at(nodes.len() / 10);
-    let orphans = leader.call_added([v2::ListQueryNodesRequest::default()])[0].nodes[..dead.len()]
+    let orphans = leader.call_v2([v2::ListQueryNodesRequest::default()])[0].nodes[..dead.len()]
         .iter()
         .map(|it| it.segments)
         .sum();

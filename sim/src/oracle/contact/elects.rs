@@ -1,12 +1,12 @@
 //! Checks that a node leads when it may: after votes of a majority, or when a leader transfers its leadership.
 
-use super::{Ledger, NodeView, Rule, Stepped};
+use super::{Invariant, Ledger, NodeView, Stepped};
 use crate::{metrics::situation::Situation, oracle::quorum::is_quorum};
 use quorate_core::{
     Node,
     identity::DirectoryStatus,
     limits::APPLY_ENTRIES,
-    point::Failpoint,
+    point::FaultPoint,
     raft::Role,
     types::{NodeId, StorageId, Term},
 };
@@ -51,7 +51,7 @@ impl NodeView {
             return;
         }
         let applied = node.state().index();
-        ledger.hold(Rule::CarriedFirst, owed.is_none_or(|owed| applied >= owed), || {
+        ledger.check(Invariant::CarriedFirst, owed.is_none_or(|owed| applied >= owed), || {
             format!(
                 "node {} becomes {:?} in term {}; it knew {owed:?} to be committed, and has carried out {applied}",
                 master.id,
@@ -72,19 +72,19 @@ impl NodeView {
         // Committed entries are applied first, but each input applies only a limited number.
         let owed = commit.0.saturating_sub(applied.0);
         let waits_for_values = master.values.fetched_for == applied.next();
-        let applies_one = self.armed.contains(&Failpoint::ApplyOne);
+        let applies_one = self.armed.contains(&FaultPoint::ApplyOne);
         let slowly = applies_one || waits_for_values || owed >= APPLY_ENTRIES as u64;
         // The order to lead came before this step applied the last of them.
         let carried_slowly = self.carries_slowly;
         self.carries_slowly = slowly || (self.carries_slowly && owed > 0);
         if let Some(from) = handed {
-            if applies_one && master.fires(Failpoint::ApplyOne) == 0 {
+            if applies_one && master.point_rate(FaultPoint::ApplyOne) == 0 {
                 ledger.reach(Situation::HandedUnderEndedPoint);
             }
 
             let stands = raft.role() != Role::Follower;
             let busy = carried_slowly || self.carries_slowly;
-            ledger.hold(Rule::HandedStands, stands || !able || busy, || {
+            ledger.check(Invariant::HandedStands, stands || !able || busy, || {
                 format!(
                     "leader {from} tells node {} to lead, which does not stand; {commit} is committed, {applied} carried out",
                     master.id
@@ -100,7 +100,7 @@ impl NodeView {
             node == master.id || self.votes.1.contains(&node)
         };
         let won = is_quorum(raft.membership(), votes) && applied >= commit;
-        ledger.hold(Rule::VotesElect, !won || !able, || {
+        ledger.check(Invariant::VotesElect, !won || !able, || {
             format!(
                 "node {} has the votes of {:?} in term {}, and does not lead; {commit} is committed, {applied} carried out",
                 master.id,

@@ -3,7 +3,7 @@
 
 use super::{
     super::{flow::REPEAT_HEARTBEATS, quorum::reached},
-    Contact, Followers, Ledger, NodeView, Rule, Stepped,
+    Contact, Followers, Invariant, Ledger, NodeView, Stepped,
 };
 use crate::{machines::master::Master, metrics::situation::Situation};
 use quorate_core::{
@@ -73,7 +73,7 @@ impl NodeView {
         let answers = follower.beats_since.unwrap_or(now);
         let waits = now.since(fed.0.max(self.awake_since).max(answers));
         let patience = timing.heartbeat * REPEAT_HEARTBEATS + step.allowance + late;
-        ledger.hold(Rule::AppendRepeated, fed.1 || waits <= patience, || {
+        ledger.check(Invariant::AppendRepeated, fed.1 || waits <= patience, || {
             format!(
                 "leader {} has sent nothing to {peer} for {waits:?}; it holds {counted}, the log ends at {}",
                 master.id,
@@ -101,7 +101,7 @@ impl NodeView {
         }
         let (id, term) = (step.master.id, step.raft.term());
         let said = self.acknowledged.get(&(peer, term)).copied();
-        ledger.hold(Rule::AckOwnTerm, said.is_some_and(|said| counted <= said), || {
+        ledger.check(Invariant::AckOwnTerm, said.is_some_and(|said| counted <= said), || {
             format!(
                 "leader {id} takes {counted} to be on the disk of node {peer}, which said {said:?} in term {term}"
             )
@@ -126,7 +126,7 @@ impl NodeView {
         }
         self.heard_last = at;
         let silent = now.since(at.max(self.heard_before));
-        ledger.hold(Rule::StepsDown, silent <= timing.election_max + late, || {
+        ledger.check(Invariant::StepsDown, silent <= timing.election_max + late, || {
             format!(
                 "node {} leads in term {term}; no majority has answered for {silent:?}, and {:?} is the most",
                 master.id, timing.election_max
@@ -160,7 +160,7 @@ impl NodeView {
             if self.writes.is_empty() { timing.heartbeat } else { now.since(hangs.max(self.awake_since)) };
         let may_wait = self.has_slow_peers && master.program >= ADAPTIVE_TIMEOUTS_LEVEL;
         let most = timing.disk_stall + if may_wait { DISK_ALLOWANCE } else { Duration::ZERO };
-        ledger.hold(Rule::StallGivesUp, hung <= most + late, || {
+        ledger.check(Invariant::StallGivesUp, hung <= most + late, || {
             format!(
                 "node {} leads in term {}; a write has taken {hung:?}, and {most:?} is the most",
                 master.id,

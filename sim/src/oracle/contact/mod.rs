@@ -7,7 +7,7 @@ mod leader;
 mod sending;
 mod waits;
 
-use super::{Ledger, Rule, flow::Flow};
+use super::{Invariant, Ledger, flow::Flow};
 use crate::{machines::master::Master, metrics::situation::Situation};
 use core::time::Duration;
 use followers::Followers;
@@ -16,7 +16,7 @@ use quorate_core::{
     contract::{Flow as Limits, LogPosition, Timing},
     level::ADAPTIVE_TIMEOUTS_LEVEL,
     limits::DISK_ALLOWANCE,
-    point::Failpoint,
+    point::FaultPoint,
     raft::{Raft, Role, membership::Membership},
     types::{Index, NodeId, RequestKey, StorageId, Term, Time, WriteId},
 };
@@ -106,7 +106,7 @@ struct NodeView {
     /// Whether there are more committed entries than it can apply with one input.
     carries_slowly: bool,
     /// The fault points that it was told to fire. They outlast their faults while inputs wait for a slow processor.
-    armed: BTreeSet<Failpoint>,
+    armed: BTreeSet<FaultPoint>,
     /// The leader that tells it to lead in this step.
     handed: Option<NodeId>,
     /// The candidate that requests its vote in this step, and the term.
@@ -201,8 +201,8 @@ impl Contact {
                     }
                 }
             }
-            Input::FaultPoint { point, one_in: 0 } => _ = view.armed.remove(point),
-            Input::FaultPoint { point, .. } => _ = view.armed.insert(*point),
+            Input::FaultPoint { point, one_in: 0 } => _ = view.armed.remove(&(*point).into()),
+            Input::FaultPoint { point, .. } => _ = view.armed.insert((*point).into()),
             Input::Request { key, .. } | Input::RequestAs { key, .. } => _ = view.asked.insert(*key, now),
             _ => {}
         }
@@ -236,7 +236,7 @@ impl Contact {
         let pause = timing.election_max.max(CHUNK_PAUSE);
         let pauses = (now.since(chunk.since).as_nanos() / pause.as_nanos().max(1)) as u64;
         let most = CHUNK_READS + chunk.answers + pauses;
-        ledger.hold(Rule::ChunkPaused, chunk.reads <= most, || {
+        ledger.check(Invariant::ChunkPaused, chunk.reads <= most, || {
             format!(
                 "leader {} reads chunk {number} of {at:?} for {peer} {} times in {:?}; {most} are called for",
                 master.id,
@@ -261,7 +261,7 @@ impl Contact {
         let Some(body) = &envelope.body else { return };
         let said = Said { master, now, timing, to: NodeId(envelope.to) };
         view.greets_first(ledger, said, body, past);
-        if view.armed.contains(&Failpoint::ProgressForgotten) {
+        if view.armed.contains(&FaultPoint::ProgressForgotten) {
             view.flow.forget();
         }
         view.flow.sends(ledger, master.id, now, envelope, (timing, &limits));
@@ -358,7 +358,7 @@ impl NodeView {
         };
         self.hands = Some((to, since));
         let takes = now.since(since.max(self.awake_since));
-        ledger.hold(Rule::HandsOverSoon, takes <= timing.election_max + allowance + late, || {
+        ledger.check(Invariant::HandsOverSoon, takes <= timing.election_max + allowance + late, || {
             format!("leader {} has been handing over to {to} for {takes:?}", master.id)
         });
     }
@@ -373,7 +373,7 @@ impl NodeView {
         }
 
         let knows = raft.role() == Role::Leader || raft.leader() == Some(leader);
-        ledger.hold(Rule::LeaderKnown, knows, || {
+        ledger.check(Invariant::LeaderKnown, knows, || {
             format!("node {} hears leader {leader} of term {term}, and knows {:?}", master.id, raft.leader())
         });
     }
@@ -393,7 +393,7 @@ impl NodeView {
             return;
         };
         let waited = now.since((*at).max(self.awake_since));
-        ledger.hold(Rule::Answered, waited <= timing.request_timeout + late, || {
+        ledger.check(Invariant::Answered, waited <= timing.request_timeout + late, || {
             format!(
                 "node {}: request {key} waits {waited:?}; {:?} is the most",
                 master.id, timing.request_timeout

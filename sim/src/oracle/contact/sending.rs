@@ -1,6 +1,6 @@
 //! Checks which messages a node may send: only after its handshakes, and only as an answer where one is required.
 
-use super::{Ledger, NodeView, Rule};
+use super::{Invariant, Ledger, NodeView};
 use crate::{machines::master::Master, oracle::quorum::is_quorum};
 use quorate_core::{
     contract::Timing,
@@ -49,7 +49,7 @@ impl NodeView {
         };
         // Its peers may have told it about newer members than it has applied, and these may have changed since.
         let greeted = is_quorum(own, heard) || past.iter().any(|members| is_quorum(members, heard));
-        ledger.hold(Rule::GreetsFirst, greeted, || {
+        ledger.check(Invariant::GreetsFirst, greeted, || {
             format!(
                 "node {} sends {body:?} to {to} after the handshakes of {:?}; the voters are {own}",
                 master.id, self.greeted
@@ -64,7 +64,7 @@ impl NodeView {
             (*since, *count) = (now, 0);
         }
         *count += 1;
-        ledger.hold(Rule::Storm, *count <= EMPTY_APPENDS, || {
+        ledger.check(Invariant::Storm, *count <= EMPTY_APPENDS, || {
             format!(
                 "node {} sends {count} appends without entries to {to} in {:?}",
                 master.id, timing.heartbeat
@@ -82,7 +82,7 @@ impl NodeView {
         // A reset connection shortens the waits.
         let least = timing.election_min * (LAST_RESORT / 2);
         let alone = led.is_none_or(|(_, at)| now.since(at) >= least);
-        ledger.hold(Rule::AvoidedStands, priority >= 0 || alone, || {
+        ledger.check(Invariant::AvoidedStands, priority >= 0 || alone, || {
             format!(
                 "node {} has priority {priority}, and stands {:?} after it heard its leader",
                 master.id,
@@ -96,7 +96,7 @@ impl NodeView {
         let follows = raft.role() == Role::Follower && raft.leader().is_some();
         let led = self.led.filter(|(term, _)| follows && *term == raft.term());
         let quiet = led.is_none_or(|(_, at)| now.since(at) >= timing.election_min);
-        ledger.hold(Rule::PreVoteQuiet, quiet, || {
+        ledger.check(Invariant::PreVoteQuiet, quiet, || {
             format!(
                 "node {} grants a pre-vote to {to}; it heard leader {:?} of term {} {:?} ago, and {:?} is the least",
                 master.id,
@@ -115,7 +115,7 @@ impl NodeView {
         let led = self.led.is_some_and(|(term, _)| term == raft.term())
             || raft.term_at(raft.last_index()) == Some(raft.term());
         let given = on_disk.term == raft.term() && on_disk.vote == Some(to);
-        ledger.hold(Rule::VoteRepeated, !(asked && given && !led && raft.has_vote()), || {
+        ledger.check(Invariant::VoteRepeated, !(asked && given && !led && raft.has_vote()), || {
             format!("node {} refuses a vote to {to}; on its disk: {on_disk:?}", master.id)
         });
     }

@@ -1,6 +1,6 @@
 //! Checks how long a node waits before an election: not at all if its leader is known to be gone, and longer if leaders change too often.
 
-use super::{Ledger, NodeView, Rule, Stepped, sending::Said};
+use super::{Invariant, Ledger, NodeView, Stepped, sending::Said};
 use crate::metrics::situation::Situation;
 use core::time::Duration;
 use quorate_core::{
@@ -77,7 +77,7 @@ impl Waits {
             return;
         }
         let (waited, least) = (now.since(since), timing.election_min + timing.election_max);
-        ledger.hold(Rule::FlappingWaits, waited >= least, || {
+        ledger.check(Invariant::FlappingWaits, waited >= least, || {
             format!(
                 "node {} was elected {FLAPPING_REIGNS} times in {:?}, and stands {waited:?} after it led or heard a leader; \
                  {least:?} is the least",
@@ -146,7 +146,7 @@ impl Waits {
         let promised = timing.read_lease_drift_ppm.is_some() || came_up;
         let most = if promised { soon.max(timing.election_min) } else { soon };
         let waited = now.since(at);
-        ledger.hold(Rule::ResetStands, waited <= most + timing.heartbeat + LATE, || {
+        ledger.check(Invariant::ResetStands, waited <= most + timing.heartbeat + LATE, || {
             format!(
                 "node {} is {:?} in term {term} {waited:?} after the connection to its leader was reset; {most:?} is the most",
                 master.id,
@@ -184,7 +184,7 @@ impl Waits {
         if raft.role() != Role::Follower {
             self.idle_since = Some(now);
         }
-        ledger.hold(Rule::StandsSoon, waited <= most, || {
+        ledger.check(Invariant::StandsSoon, waited <= most, || {
             format!(
                 "node {} has heard no leader for {waited:?}, and does not stand; {most:?} is the most",
                 master.id
@@ -202,14 +202,14 @@ impl Waits {
         let last = raft.last_index();
         // The step may have continued and changed the members.
         let close = raft.progress(to).is_none_or(|peer| peer.is_close(last)) || raft.is_confirming();
-        ledger.hold(Rule::HandsOverClose, close, || {
+        ledger.check(Invariant::HandsOverClose, close, || {
             format!("leader {} with {last} entries hands over to {:?}", master.id, raft.progress(to))
         });
         let settle = timing.election_max * PREFERRED_AFTER;
         let mut again = 0;
         if let Some((at, times)) = self.handed {
             let (waited, least) = (now.since(at), settle * (1 << times.min(HAND_OVER_BACKOFF)));
-            ledger.hold(Rule::HandsOverRarely, waited >= least, || {
+            ledger.check(Invariant::HandsOverRarely, waited >= least, || {
                 format!(
                     "leader {} hands over to {to} {waited:?} after it did so last, and {times} times soon after another; \
                      {least:?} is the least",
@@ -247,9 +247,11 @@ impl NodeView {
         waits.stands_soon(ledger, step, node, heard);
         let to = raft.transferring();
         let begun = to.filter(|_| waits.to != to);
-        ledger.hold(Rule::HandsOverToPart, begun.is_none_or(|to| !waits.differing.contains(&to)), || {
-            format!("leader {} hands over to {begun:?}, whose state differs", master.id)
-        });
+        ledger.check(
+            Invariant::HandsOverToPart,
+            begun.is_none_or(|to| !waits.differing.contains(&to)),
+            || format!("leader {} hands over to {begun:?}, whose state differs", master.id),
+        );
         waits.differing.clear();
         waits.differing.extend(raft.differing().map(|(node, _)| node));
         // A leader that waits for its value files has another reason than a preference.

@@ -5,12 +5,12 @@ use super::{
     preemption::is_preempted,
     system::{has_no_successor, most_available, size},
 };
-use crate::oracle::{Ledger, Rule, pages::records, reading::record};
+use crate::oracle::{Invariant, Ledger, pages::records, reading::record};
 use pb::TaskState;
 use quorate_core::{
-    command::Command,
+    command::LogCommand,
     level::{EXTENDED_LEVEL, SAFEGUARDS_LEVEL},
-    state::{RecordKey, State, StopCause},
+    state::{RecordId, State, StopCause},
     types::{ExecutorId, JobId, TaskKey},
 };
 use quorate_proto::{v1 as pb, v2};
@@ -27,24 +27,24 @@ pub(super) fn check(
     memory.peak = memory.peak.min(most_available(step, id, job));
 
     for (key, task) in step.after.tasks(id).filter(|(key, _)| progress.paused || key.number >= tasks) {
-        ledger.hold(
-            Rule::PausedRests,
+        ledger.check(
+            Invariant::PausedRests,
             !task.stopping.is_empty() || (task.executor == 0 && key.number < tasks),
             says,
         );
     }
-    ledger.hold(Rule::FirstJudged, is_judged(step, id, job), says);
+    ledger.check(Invariant::FirstJudged, is_judged(step, id, job), says);
     if let Some(old) =
         step.before.job(id).filter(|old| old.progress().change().is_some_and(|it| it.fallback != 0))
     {
         let tried = old.progress().version;
-        let is_asked = matches!(step.proposal.command, Command::Jobs { .. });
+        let is_asked = super::is_job_request(&step.proposal.command);
         let has_failed = has_failed(step, id, tried);
         let is_halted = progress.rollout.as_ref().is_some_and(|it| !it.failure.is_empty());
         let may_stay = !has_failed
             || (is_halted && (progress.paused || job.options().update.is_some_and(|it| it.halt_on_failure)));
-        ledger.hold(
-            Rule::GoesBack,
+        ledger.check(
+            Invariant::GoesBack,
             if progress.version == tried { may_stay } else { is_asked || progress.version == memory.good },
             says,
         );
@@ -53,16 +53,16 @@ pub(super) fn check(
         None => {
             memory.peak = 0;
             memory.good = progress.version;
-            ledger.hold(
-                Rule::RollsOn,
+            ledger.check(
+                Invariant::RollsOn,
                 step.after.tasks(id).all(|(_, it)| it.executor == 0 || it.version == progress.version),
                 says,
             );
         }
         Some(rollout) if step.has_tended && !progress.paused && rollout.failure.is_empty() => {
             check_pace(ledger, step, (id, job), memory);
-            ledger.hold(
-                Rule::GoesBack,
+            ledger.check(
+                Invariant::GoesBack,
                 rollout.fallback == 0 || step.after.time().0 < rollout.deadline_ms,
                 says,
             );
@@ -96,11 +96,11 @@ fn check_pace(ledger: &mut Ledger, step: &Step<'_>, (id, job): (&JobId, &pb::Job
     let is_trial = job.progress().change().is_some_and(|it| it.fallback != 0);
     let works = online().any(|(_, task)| task.version == version && counts(task));
     let loses_one = stopped.iter().any(|(_, task)| has_no_successor(step.after, job, task));
-    ledger.hold(Rule::RollsGently, !is_trial || works || !loses_one, says);
+    ledger.check(Invariant::RollsGently, !is_trial || works || !loses_one, says);
 
     let parallel = job.options().update.unwrap_or_default().parallel;
     memory.peak = memory.peak.max(available + stopped.len() as u32).min(most_available(step, id, job));
-    ledger.hold(Rule::RollsGently, stopped.is_empty() || available + parallel >= memory.peak, says);
+    ledger.check(Invariant::RollsGently, stopped.is_empty() || available + parallel >= memory.peak, says);
 
     let is_fetching = records::<v2::VersionImage>(step.after, format!("/_frame/job-images/{id}/").as_bytes())
         .iter()
@@ -108,7 +108,7 @@ fn check_pace(ledger: &mut Ledger, step: &Step<'_>, (id, job): (&JobId, &pb::Job
     let has_absent = online().any(|(_, task)| step.after.is_cut_off(ExecutorId(task.executor)));
     let must_keep_all =
         is_fetching || has_absent || online().all(|(_, task)| has_no_successor(step.after, job, task));
-    ledger.hold(Rule::RollsOn, available < step.after.tasks(id).count() as u32 || must_keep_all, says);
+    ledger.check(Invariant::RollsOn, available < step.after.tasks(id).count() as u32 || must_keep_all, says);
 }
 
 /// The number from which on tasks are left over from a larger size.
@@ -137,7 +137,7 @@ pub(super) fn check_restart(
         (Some(pb::client_request::Body::ControlJob(it)), _) => {
             it.action() == pb::JobAction::Restart && it.id == job.id
         }
-        (_, Command::Put { key, .. }) => {
+        (_, LogCommand::Put { key, .. }) => {
             job.options().extension().restart_on.iter().any(|it| it == key) && held().next().is_some()
         }
         _ => false,
@@ -151,11 +151,11 @@ pub(super) fn check_restart(
 
     // Otherwise the next change would take a second task away. A service without tasks has none that could count.
     let has_tasks = job.specification().is_system() || job.specification().tasks != 0;
-    let was_restarting = record::<pb::Restart>(step.before, &RecordKey::Restart(id.clone())).is_some();
+    let was_restarting = record::<pb::Restart>(step.before, &RecordId::Restart(id.clone())).is_some();
     if was_restarting && has_tasks && job.progress().change().is_none() {
         let unproven =
             held().find(|task| task.epoch < step.after.index().0 && !is_proven(step.after, job, task));
-        ledger.hold(Rule::Restarted, unproven.is_none() || memory.restarted_at == 0, || {
+        ledger.check(Invariant::Restarted, unproven.is_none() || memory.restarted_at == 0, || {
             step.says(format_args!("the restart of job {id} has ended before {unproven:?} counts"))
         });
     }
@@ -164,7 +164,7 @@ pub(super) fn check_restart(
         return;
     }
     let old = held().find(|task| task.epoch < memory.restarted_at);
-    ledger.hold(Rule::Restarted, old.is_none() || job.progress().change().is_some(), || {
+    ledger.check(Invariant::Restarted, old.is_none() || job.progress().change().is_some(), || {
         step.says(format_args!("{old:?} has outlasted the restart at {}", memory.restarted_at))
     });
 }
@@ -185,7 +185,9 @@ pub(super) fn check_control(ledger: &mut Ledger, step: &Step<'_>) {
     // A child may have been paused or resumed by itself, so a request that finds its job as it wants it changes nothing.
     let changes = job(step.before, &control.id).is_some_and(|it| it.progress().paused != pauses);
     let deaf = meant.find(|it| changes && it.progress().paused != pauses);
-    ledger.hold(Rule::PausedRests, deaf.is_none(), || step.says(format_args!("{control:?} leaves {deaf:?}")));
+    ledger.check(Invariant::PausedRests, deaf.is_none(), || {
+        step.says(format_args!("{control:?} leaves {deaf:?}"))
+    });
 }
 
 /// Whether a task of this version has failed in the entry.
@@ -243,7 +245,7 @@ pub(in crate::oracle) fn told(
         else {
             continue;
         };
-        ledger.hold(Rule::PausedRests, desired.stop || task.stopping.is_empty(), || {
+        ledger.check(Invariant::PausedRests, desired.stop || task.stopping.is_empty(), || {
             format!("executor {executor} is not told to stop {key}")
         });
         let has_time = |id| state.executor(id).is_some_and(|it| state.time().0 < it.drain_deadline_ms);
@@ -266,7 +268,7 @@ pub(super) fn check_moves(ledger: &mut Ledger, step: &Step<'_>) {
     for executor in state.executors() {
         let id = ExecutorId(executor.id);
         for key in state.held(id).filter(|key| is_drained(state, key) && !is_drained(step.before, key)) {
-            ledger.hold(Rule::DrainKind, !super::keeps_system_tasks(executor), || {
+            ledger.check(Invariant::DrainKind, !super::keeps_system_tasks(executor), || {
                 format!("{key} leaves {executor:?}")
             });
             if let Some(own) = state.job(&key.job).filter(|_| state.time().0 < executor.drain_deadline_ms) {
@@ -285,7 +287,9 @@ fn check_move(ledger: &mut Ledger, state: &State, executor: ExecutorId, key: &Ta
         .filter_map(|other| job(state, other.job.as_str()))
         .all(|other| order(other) >= order(own));
     if own.specification().is_system() {
-        ledger.hold(Rule::DrainKind, is_first, || format!("{key} leaves executor {executor} before others"));
+        ledger.check(Invariant::DrainKind, is_first, || {
+            format!("{key} leaves executor {executor} before others")
+        });
         return;
     }
 
@@ -295,7 +299,7 @@ fn check_move(ledger: &mut Ledger, state: &State, executor: ExecutorId, key: &Ta
         .filter(|(_, it)| !state.executor(ExecutorId(it.executor)).is_some_and(is_emptied));
     let is_careful =
         state.feature_level() < SAFEGUARDS_LEVEL || staying.all(|(_, it)| is_proven(state, own, it));
-    ledger.hold(Rule::DrainCareful, is_careful, || {
+    ledger.check(Invariant::DrainCareful, is_careful, || {
         format!("{key} leaves executor {executor} before the others have settled")
     });
 
@@ -312,7 +316,7 @@ fn check_move(ledger: &mut Ledger, state: &State, executor: ExecutorId, key: &Ta
             })
     };
     let moving = sets.filter(|it| it.stop && it.attempt.as_ref().is_some_and(moves)).count();
-    ledger.hold(Rule::DrainKind, is_first && moving == 1, || {
+    ledger.check(Invariant::DrainKind, is_first && moving == 1, || {
         format!("{key} leaves executor {executor} out of turn; {moving} of its job move")
     });
 }

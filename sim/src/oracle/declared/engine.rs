@@ -1,11 +1,11 @@
 //! The calls of JobMasters and workers, and the lives of resources.
 
 use super::{Step, is_active, job};
-use crate::oracle::{Ledger, Rule, pages::records, reading::record};
+use crate::oracle::{Invariant, Ledger, pages::records, reading::record};
 use pb::{client_request::Body as Ask, engine_change::Change, engine_request::Call};
 use quorate_core::{
-    command::Command,
-    state::{RecordKey, State},
+    command::LogCommand,
+    state::{RecordId, State},
     types::{ExecutorId, JobId, TaskKey},
 };
 use quorate_proto::v1 as pb;
@@ -38,7 +38,7 @@ fn is_lost(state: &State, resource: &pb::Resource) -> bool {
 impl Engine {
     pub(super) fn check(&mut self, ledger: &mut Ledger, step: &Step<'_>, took_effect: bool) {
         let request = match &step.proposal.command {
-            Command::Jobs { request } if took_effect && let Some(Ask::Engine(request)) = &request.body => {
+            LogCommand::Jobs { request } if took_effect && let Some(Ask::Engine(request)) = &request.body => {
                 Some(request)
             }
             _ => None,
@@ -49,12 +49,12 @@ impl Engine {
 
             // Only a repetition has the same number: otherwise a late copy of one change could undo the next.
             let is_in_order = last.is_none_or(|last| last.0 < *sequence || last == change);
-            ledger.hold(Rule::EngineFenced, holds(step.before, Some(attempt)) && is_in_order, || {
+            ledger.check(Invariant::EngineFenced, holds(step.before, Some(attempt)) && is_in_order, || {
                 step.says(format_args!("{request:?} is taken"))
             });
         }
         if let Some(Change::PersistResource(id)) = request.and_then(change_of) {
-            let written = step.touched.iter().filter(|key| matches!(key, RecordKey::Resource(_)));
+            let written = step.touched.iter().filter(|key| matches!(key, RecordId::Resource(_)));
             let all: Vec<pb::Resource> = records(step.after, b"/_frame/resources/");
             let mut named = all.iter().filter(|it| it.id == *id && it.garbage_from_ms == 0);
 
@@ -62,11 +62,11 @@ impl Engine {
                 && written
                     .filter_map(|key| record::<pb::Resource>(step.after, key))
                     .all(|it| it.id != *id || it.persisted);
-            ledger.hold(Rule::ResourceKept, is_kept, || {
+            ledger.check(Invariant::ResourceKept, is_kept, || {
                 step.says(format_args!("{:?} is not persisted", named.next()))
             });
         }
-        for key in step.touched.iter().filter(|key| matches!(key, RecordKey::Resource(_))) {
+        for key in step.touched.iter().filter(|key| matches!(key, RecordId::Resource(_))) {
             let Some(old) = record::<pb::Resource>(step.before, key) else { continue };
             let is_right = match record::<pb::Resource>(step.after, key) {
                 None => {
@@ -80,7 +80,8 @@ impl Engine {
                 }
                 Some(new) => new.garbage_from_ms == 0 || !has_owner(step.after, &new),
             };
-            ledger.hold(Rule::ResourceKept, is_right, || step.says(format_args!("{old:?} is given up")));
+            ledger
+                .check(Invariant::ResourceKept, is_right, || step.says(format_args!("{old:?} is given up")));
         }
         if !self.sequences.is_empty() {
             owners(ledger, step);
@@ -93,7 +94,9 @@ fn owners(ledger: &mut Ledger, step: &Step<'_>) {
     let all: Vec<pb::Resource> = records(state, b"/_frame/resources/");
     for it in &all {
         let is_right = !is_lost(state, it) && (it.garbage_from_ms != 0 || has_owner(state, it));
-        ledger.hold(Rule::ResourceKept, is_right, || step.says(format_args!("{it:?} outlives its owner")));
+        ledger.check(Invariant::ResourceKept, is_right, || {
+            step.says(format_args!("{it:?} outlives its owner"))
+        });
     }
     for (id, worker) in state.jobs().filter(|(_, job)| is_active(job)) {
         for name in worker.options().engine.iter().flat_map(|engine| &engine.opens) {
@@ -101,10 +104,10 @@ fn owners(ledger: &mut Ledger, step: &Step<'_>) {
                 .iter()
                 .find(|it| it.job == worker.progress().parent && it.id == *name && it.garbage_from_ms == 0);
             let says = || step.says(format_args!("worker {id} was started with {name}, which is {given:?}"));
-            ledger.hold(Rule::ResourceKept, given.is_some(), says);
+            ledger.check(Invariant::ResourceKept, given.is_some(), says);
             let home = given.map_or(0, |it| it.executor);
-            ledger.hold(
-                Rule::Fits,
+            ledger.check(
+                Invariant::Fits,
                 home == 0 || state.tasks(id).all(|(_, task)| [0, home].contains(&task.executor)),
                 says,
             );

@@ -3,11 +3,11 @@
 use super::{Memory, Step, is_active, job as find};
 use crate::{
     common::fixtures::SCHEDULE_PERIOD_MS,
-    oracle::{Ledger, Rule, pages::reservations, reading::job_ended},
+    oracle::{Invariant, Ledger, pages::reservations, reading::job_ended},
 };
 use pb::{JobState, JobType, Overlap, TaskState};
 use quorate_core::{
-    command::Command,
+    command::LogCommand,
     limits::{CLOCK_CORRECTION_MS, OPEN_RUNS},
     state::State,
     types::JobId,
@@ -51,7 +51,7 @@ pub(super) fn check(
     };
     let will_look_again = step.is_full || progress.wake_ms != 0;
     let is_late = is_active(job) && progress.awaits.iter().any(is_decided) && !will_look_again;
-    ledger.hold_at_stake(Rule::AfterKept, !job.options().after.is_empty(), !is_early && !is_late, says);
+    ledger.check_at_stake(Invariant::AfterKept, !job.options().after.is_empty(), !is_early && !is_late, says);
 
     if !progress.parent.is_empty() {
         let follows = find(state, &progress.parent).is_some_and(|parent| match parent.state() {
@@ -64,13 +64,13 @@ pub(super) fn check(
             JobState::Canceling => !is_active(job),
             _ => job_ended(job.state()),
         });
-        ledger.hold(Rule::FamilyKept, follows, says);
+        ledger.check(Invariant::FamilyKept, follows, says);
     }
     if let Some(schedule) = job.options().schedule.as_ref().filter(|_| is_active(job)) {
         let ends = || children(state, id).filter(|it| job_ended(it.state())).map(|it| it.ended_ms);
         let last = ends().max();
-        ledger.hold(
-            Rule::RunOnce,
+        ledger.check(
+            Invariant::RunOnce,
             ends().filter(|end| Some(*end) < last).count() < schedule.history as usize,
             says,
         );
@@ -85,7 +85,7 @@ fn runs(
     schedule: &pb::Schedule,
     memory: &mut Memory,
 ) {
-    let (Command::StartRuns { runs }, Some(old)) = (&step.proposal.command, step.before.job(id)) else {
+    let (LogCommand::StartRuns { runs }, Some(old)) = (&step.proposal.command, step.before.job(id)) else {
         return;
     };
     let ([was, cursor], wall_ms) =
@@ -108,7 +108,7 @@ fn runs(
         && open < if schedule.overlap() == Overlap::Unspecified { 1 } else { OPEN_RUNS }
         && find(step.before, &name).is_none();
     let is_made =
-        |key: &quorate_core::state::RecordKey| key.public_key().ends_with(format!("jobs/{name}").as_bytes());
+        |key: &quorate_core::state::RecordId| key.public_key().ends_with(format!("jobs/{name}").as_bytes());
     let is_started = find(step.before, &name).is_none() && step.touched.iter().any(is_made);
     let says = || {
         step.says(format_args!(
@@ -117,8 +117,8 @@ fn runs(
     };
     let is_corrected = was.done_wall_ms > wall_ms + CLOCK_CORRECTION_MS;
     let done = if is_corrected { wall_ms } else { wall_ms.max(was.done_wall_ms) };
-    ledger.hold(
-        Rule::RunOnce,
+    ledger.check(
+        Invariant::RunOnce,
         is_started == is_wanted
             && !job.progress().paused
             && cursor.next_wall_ms == done - done % SCHEDULE_PERIOD_MS + SCHEDULE_PERIOD_MS,
@@ -126,8 +126,8 @@ fn runs(
     );
     if is_started {
         let is_alone = children(step.after, id).all(|it| it.id == name || !is_active(it));
-        ledger.hold(
-            Rule::RunOnce,
+        ledger.check(
+            Invariant::RunOnce,
             run > memory.last_run && (is_alone || schedule.overlap() == Overlap::Allow),
             says,
         );

@@ -17,10 +17,10 @@ use super::Ledger;
 use crate::common::fixtures::SECRET_KEY;
 use pb::{ExecutorDrain, JobState};
 use quorate_core::{
-    command::{Command, Proposal},
+    command::{LogCommand, LogProposal},
     level::searched_placements,
     limits::{EXPIRIES, TENDED_RECORDS, piece, several_pieces},
-    state::{Applied, RecordKey, State},
+    state::{ApplyOutcome, RecordId, State},
     types::{JobId, TaskKey},
 };
 use quorate_proto::v1 as pb;
@@ -56,8 +56,8 @@ struct Memory {
 struct Step<'a> {
     before: &'a State,
     after: &'a State,
-    proposal: &'a Proposal,
-    touched: &'a [RecordKey],
+    proposal: &'a LogProposal,
+    touched: &'a [RecordId],
     /// It has done all that was due by its time.
     has_tended: bool,
     /// It has reached a limit of one entry, and left some work to the next.
@@ -71,12 +71,35 @@ impl Step<'_> {
 
     /// The request about jobs that the entry carries.
     const fn request(&self) -> Option<&pb::client_request::Body> {
-        if let Command::Jobs { request } = &self.proposal.command { request.body.as_ref() } else { None }
+        if let LogCommand::Jobs { request } = &self.proposal.command { request.body.as_ref() } else { None }
     }
 
     fn says(&self, what: core::fmt::Arguments<'_>) -> String {
         format!("entry {} at {}: {what}", self.after.index(), self.after.time())
     }
+}
+
+/// Whether a client asks for a change of a job with options, or of the registry.
+pub(super) const fn is_job_request(command: &LogCommand) -> bool {
+    matches!(command, LogCommand::Jobs { .. } | LogCommand::ApplyJob { .. })
+}
+
+/// Whether an entry with this command also does the work that is due.
+const fn tends(command: &LogCommand) -> bool {
+    is_job_request(command)
+        || matches!(
+            command,
+            LogCommand::Place
+                | LogCommand::StartRuns { .. }
+                | LogCommand::SubmitJob { .. }
+                | LogCommand::ForceCancel { .. }
+                | LogCommand::ReportAttempts { .. }
+                | LogCommand::KnowExecutor { .. }
+                | LogCommand::ReportImages { .. }
+                | LogCommand::RegisterExecutor { .. }
+                | LogCommand::DrainExecutor { .. }
+                | LogCommand::ExpireLeases { .. }
+        )
 }
 
 fn is_active(job: &pb::Job) -> bool {
@@ -88,16 +111,16 @@ fn job<'a>(state: &'a State, id: &str) -> Option<&'a pb::Job> {
 }
 
 /// Whether an entry has placed as many tasks, or woken as many jobs, as one entry may.
-fn is_full(before: &State, after: &State, touched: &[RecordKey]) -> bool {
-    let is_tried = |key: &&RecordKey| match key {
-        RecordKey::Task(key) => after.task(key).is_some_and(|task| task.epoch == after.index().0),
-        key => matches!(key, RecordKey::Reservation(_)),
+fn is_full(before: &State, after: &State, touched: &[RecordId]) -> bool {
+    let is_tried = |key: &&RecordId| match key {
+        RecordId::Task(key) => after.task(key).is_some_and(|task| task.epoch == after.index().0),
+        key => matches!(key, RecordId::Reservation(_)),
     };
     let woken = before.jobs().filter(|(_, job)| (1..=after.time().0).contains(&job.progress().wake_ms));
 
     touched.iter().filter(is_tried).count() >= searched_placements(after.feature_level())
         || woken.count() > piece(EXPIRIES)
-        || touched.len() >= several_pieces(TENDED_RECORDS)
+        || touched.iter().filter(|key| key.predates_level_10()).count() >= several_pieces(TENDED_RECORDS)
 }
 
 /// A task for whose sake a leader is to propose something at this time.
@@ -126,45 +149,38 @@ impl Declared {
     }
 
     /// `took_effect`: it was neither refused nor a repetition.
-    pub fn applied(
+    pub(crate) fn check_entry(
         &mut self,
         ledger: &mut Ledger,
         after: &State,
-        proposal: &Proposal,
-        applied: &Applied,
+        proposal: &LogProposal,
+        applied: &ApplyOutcome,
         took_effect: bool,
     ) {
-        use Command::{
-            DrainExecutor, ExpireLeases, ForceCancel, Jobs, Place, RegisterExecutor, ReportAttempts,
-            StartRuns, SubmitJob,
-        };
         let (command, touched) = (&proposal.command, &applied.touched[..]);
-        let matters = |key: &RecordKey| {
+        let matters = |key: &RecordId| {
             matches!(
                 key,
-                RecordKey::Job(_) | RecordKey::Task(_) | RecordKey::Executor(_) | RecordKey::Reservation(_)
+                RecordId::Job(_) | RecordId::Task(_) | RecordId::Executor(_) | RecordId::Reservation(_)
             )
         };
-        let puts_secret = matches!(command, Command::Put { key, .. } if key == SECRET_KEY);
-        let may_matter = *command == Place || puts_secret || matches!(command, Command::SetLevel { .. });
-        if !matches!(command, Jobs { .. })
-            && (self.before.is_none() || !(touched.iter().any(matters) || may_matter))
+        let puts_secret = matches!(command, LogCommand::Put { key, .. } if key == SECRET_KEY);
+        let may_matter =
+            *command == LogCommand::Place || puts_secret || matches!(command, LogCommand::SetLevel { .. });
+        if !is_job_request(command) && (self.before.is_none() || !(touched.iter().any(matters) || may_matter))
         {
             return;
         }
         let before = &self.before.replace(after.clone()).unwrap_or_else(|| after.clone());
-        let tends =
-            matches!(command, Place | Jobs { .. } | StartRuns { .. } | SubmitJob { .. } | ForceCancel { .. })
-                || matches!(
-                    command,
-                    ReportAttempts { .. }
-                        | RegisterExecutor { .. }
-                        | DrainExecutor { .. }
-                        | ExpireLeases { .. }
-                );
         let is_full = is_full(before, after, touched);
-        let step =
-            Step { before, after, proposal, touched, is_full, has_tended: tends && took_effect && !is_full };
+        let step = Step {
+            before,
+            after,
+            proposal,
+            touched,
+            is_full,
+            has_tended: tends(command) && took_effect && !is_full,
+        };
         if took_effect {
             placement::check_project(ledger, &step);
             changes::check_control(ledger, &step);

@@ -4,7 +4,7 @@ use super::{Step, is_active, keeps_system_tasks};
 use crate::{
     metrics::situation::Situation,
     oracle::{
-        Ledger, Rule,
+        Invariant, Ledger,
         definitions::absent,
         pages::{NO_TASK, kept_room, records, reservations, service_claims},
         reading::record,
@@ -14,7 +14,7 @@ use pb::{Comparison, TaskState, change_registry_request::Change as Registry, cli
 use quorate_core::{
     level::V2_LEVEL,
     offer,
-    state::{RecordKey, State},
+    state::{RecordId, State},
     types::{ExecutorId, JobId, TaskKey},
 };
 use quorate_proto::{v1 as pb, v2};
@@ -66,7 +66,7 @@ impl<'a> Contender<'a> {
     }
 
     pub(super) fn project(&self, state: &State) -> pb::Project {
-        record(state, &RecordKey::Project(self.rules().project.clone())).unwrap_or_default()
+        record(state, &RecordId::Project(self.rules().project.clone())).unwrap_or_default()
     }
 
     pub(super) fn priority(&self, state: &State) -> (i32, i32) {
@@ -227,7 +227,7 @@ pub(super) fn held<'a>(state: &'a State, reserved: &'a [pb::Reservation]) -> Vec
     let tasks = state.jobs().flat_map(|(id, job)| state.tasks(id).map(move |(key, task)| (key, task, job)));
     let tasks = tasks.filter(|(_, task, _)| task.executor != 0).map(|(key, task, job)| {
         let replaced = || {
-            record::<pb::JobVersion>(state, &RecordKey::JobVersion((key.job.clone(), task.version)))?
+            record::<pb::JobVersion>(state, &RecordId::JobVersion((key.job.clone(), task.version)))?
                 .specification
         };
         let specification = if task.version == job.progress().version {
@@ -247,7 +247,7 @@ pub(super) fn waiting<'a>(
     time: u64,
 ) -> impl Iterator<Item = Contender<'a>> {
     let is_open =
-        record::<pb::PlacementCursor>(state, &RecordKey::Placement).is_none_or(|it| it.not_before_ms <= time);
+        record::<pb::PlacementCursor>(state, &RecordId::Placement).is_none_or(|it| it.not_before_ms <= time);
     let may_run = move |job: &pb::Job| {
         is_open
             && is_active(job)
@@ -286,8 +286,8 @@ pub(super) fn check_project(ledger: &mut Ledger, step: &Step<'_>) {
         return;
     };
 
-    let stored = record::<pb::Project>(step.after, &RecordKey::Project(sent.name.clone()));
-    ledger.hold(Rule::QuotaKept, stored.as_ref() == Some(sent), || {
+    let stored = record::<pb::Project>(step.after, &RecordId::Project(sent.name.clone()));
+    ledger.check(Invariant::QuotaKept, stored.as_ref() == Some(sent), || {
         step.says(format_args!("{sent:?} is stored as {stored:?}"))
     });
 }
@@ -296,8 +296,9 @@ pub(super) fn check(ledger: &mut Ledger, step: &Step<'_>) {
     let (state, time) = (step.after, step.after.time().0);
     if step.has_tended {
         let left = placeable(state, time);
-        ledger
-            .hold(Rule::PlacedSoon, left.is_none(), || step.says(format_args!("task {left:?} still waits")));
+        ledger.check(Invariant::PlacedSoon, left.is_none(), || {
+            step.says(format_args!("task {left:?} still waits"))
+        });
     }
     let reserved = kept_room(state);
     let held = held(state, &reserved);
@@ -316,8 +317,12 @@ pub(super) fn check(ledger: &mut Ledger, step: &Step<'_>) {
         // A drain lets a task come to its local resources.
         let is_pinned = placed.job.progress().executor != 0 && time < executor.drain_deadline_ms;
         let opened = pb::Executor { drain: if is_pinned { 0 } else { executor.drain }, ..executor.clone() };
-        ledger.hold(Rule::Fits, placed.fits(&opened, &earlier) && placed.has_room(executor, &others), says);
-        ledger.hold(Rule::QuotaKept, placed.is_within_quota(state, &others), says);
+        ledger.check(
+            Invariant::Fits,
+            placed.fits(&opened, &earlier) && placed.has_room(executor, &others),
+            says,
+        );
+        ledger.check(Invariant::QuotaKept, placed.is_within_quota(state, &others), says);
         // A task takes the room that it had claimed, wherever else there is some by now.
         // So does one of a service, which also leaves an executor where it keeps failing.
         let keeps_failing = placed.task.failures > 1
@@ -329,7 +334,7 @@ pub(super) fn check(ledger: &mut Ledger, step: &Step<'_>) {
             is_missed(step, placed) && (keeps_failing || !service_claims(step.before).is_empty());
         if new.len() == 1 && !state.task_facts(placed.key).has_preempted && !had_no_choice {
             let best = is_best(ledger, step, placed, executor, &old);
-            ledger.hold(Rule::Preferred, best, says);
+            ledger.check(Invariant::Preferred, best, says);
         }
     }
     // A task of a service may fail, keep its place, and get it back from a rollback in one entry.
@@ -343,13 +348,13 @@ pub(super) fn check(ledger: &mut Ledger, step: &Step<'_>) {
         has_failed
             || is_missed(step, it)
             || state.task_facts(it.key).has_preempted
-            || record::<pb::Reservation>(step.before, &RecordKey::Reservation(it.key.clone())).is_some()
+            || record::<pb::Reservation>(step.before, &RecordId::Reservation(it.key.clone())).is_some()
     };
     for left in waiting(state, &reserved, time).filter(|_| !new.is_empty()) {
         let is_rightful = |it: &&&Contender<'_>| it.rank(state) >= left.rank(state) || had_room(it);
         let rightful: Vec<_> = new.iter().filter(is_rightful).chain(&old).copied().collect();
         let has_its_turn = !step.is_full || rightful.len() < held.len();
-        ledger.hold(Rule::PriorityKept, !(has_its_turn && left.is_placeable(state, &rightful)), || {
+        ledger.check(Invariant::PriorityKept, !(has_its_turn && left.is_placeable(state, &rightful)), || {
             step.says(format_args!("task {} is passed over", left.key))
         });
     }

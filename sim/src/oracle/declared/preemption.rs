@@ -7,7 +7,7 @@ use super::{
 use crate::{
     metrics::situation::Situation,
     oracle::{
-        Ledger, Rule,
+        Invariant, Ledger,
         pages::{records, reservations, service_claims},
         reading::record,
     },
@@ -15,7 +15,7 @@ use crate::{
 use pb::{change_registry_request::Change, client_request::Body as Ask};
 use quorate_core::{
     offer,
-    state::{RecordKey, State, StopCause},
+    state::{RecordId, State, StopCause},
     types::{ExecutorId, JobId, TaskKey},
 };
 use quorate_proto::v1 as pb;
@@ -32,7 +32,7 @@ pub(super) struct Preemption {
 
 /// When a leader is to propose the next round.
 pub(super) fn next_round(state: &State) -> Option<u64> {
-    record::<pb::PreemptionRound>(state, &RecordKey::Preemption).map(|round| round.due_ms)
+    record::<pb::PreemptionRound>(state, &RecordId::Preemption).map(|round| round.due_ms)
 }
 
 /// Whether a task's attempt is asked to end for a task of higher priority.
@@ -59,8 +59,7 @@ impl Preemption {
             self.preemptible.extend(policy.preemptible.then(|| policy.project.clone()));
         }
 
-        let is_victim =
-            |key: &RecordKey| matches!(key, RecordKey::Task(key) if is_preempted(step.after, key));
+        let is_victim = |key: &RecordId| matches!(key, RecordId::Task(key) if is_preempted(step.after, key));
         if self.preemptible.is_empty() && !step.touched.iter().any(is_victim) {
             return;
         }
@@ -117,19 +116,21 @@ impl Preemption {
 
             let is_outranked =
                 claimants.iter().chain(placed.iter().copied()).any(|it| self.outranks(state, it, victim));
-            ledger.hold(Rule::PreemptsFairly, is_outranked, || says("without a right"));
+            ledger.check(Invariant::PreemptsFairly, is_outranked, || says("without a right"));
 
             if let ([claimant], []) = (&claimants[..], &placed[..]) {
                 let can_start =
                     claimant.fits(executor, &staying) && claimant.is_within_quota(state, &staying);
-                ledger.hold(Rule::PreemptsFairly, can_start, || says("for a task that cannot start there"));
+                ledger.check(Invariant::PreemptsFairly, can_start, || {
+                    says("for a task that cannot start there")
+                });
 
                 let spared = Vec::from_iter(
                     held.iter().filter(|it| it.key == victim.key || !is_preempted(state, it.key)),
                 );
                 let is_claimed = service_claims(step.before).iter().any(|it| it.executor == executor.id);
-                ledger.hold(
-                    Rule::PreemptsFairly,
+                ledger.check(
+                    Invariant::PreemptsFairly,
                     is_claimed || !claimant.has_room(executor, &spared),
                     || says("needlessly"),
                 );
@@ -153,7 +154,7 @@ impl Preemption {
         {
             let safe = Vec::from_iter(held.iter().filter(|it| !self.outranks(state, &task, it)));
             let chance = state.executors().find(|it| task.may_join(it, &all) && task.has_room(it, &safe));
-            ledger.hold(Rule::PreemptsSoon, chance.is_none(), || {
+            ledger.check(Invariant::PreemptsSoon, chance.is_none(), || {
                 step.says(format_args!("task {} could preempt on {chance:?}", task.key))
             });
         }
@@ -168,7 +169,7 @@ impl Preemption {
         claims: &[pb::Reservation],
     ) {
         let has_ended_reservation = step.touched.iter().any(|key| {
-            matches!(key, RecordKey::Reservation(_)) && record::<pb::Reservation>(step.after, key).is_none()
+            matches!(key, RecordId::Reservation(_)) && record::<pb::Reservation>(step.after, key).is_none()
         });
         let has_ended_reservation =
             has_ended_reservation || service_claims(step.before) != service_claims(step.after);
@@ -182,7 +183,9 @@ impl Preemption {
             let claimant = key_of(claim).and_then(|key| Contender::waiting(step.after, &key, &[]));
             let claimant = claimant.filter(|it| is_active(it.job) && !it.job.progress().paused);
             let has_hope = claimant.is_some() && stopping().next().is_some();
-            ledger.hold(Rule::ClaimKept, has_hope, || step.says(format_args!("{claim:?} waits for nothing")));
+            ledger.check(Invariant::ClaimKept, has_hope, || {
+                step.says(format_args!("{claim:?} waits for nothing"))
+            });
 
             // A claim takes no more than its quota allows, and not the room of reservations that end later in the entry.
             let Some(claimant) = claimant else { continue };
@@ -202,7 +205,7 @@ impl Preemption {
                     ledger.reach(Situation::SpareRoomBesideClaim);
                     continue;
                 }
-                ledger.hold(Rule::ClaimKept, thief.is_none(), || {
+                ledger.check(Invariant::ClaimKept, thief.is_none(), || {
                     step.says(format_args!("{:?} takes the {name} of {claim:?}", thief.map(|it| it.key)))
                 });
             }

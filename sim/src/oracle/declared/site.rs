@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     common::fixtures::{BACKLOG, SITE_SERVICE, URGENT},
-    oracle::{AddedRule, Ledger, pages::reservations},
+    oracle::{Invariant, Ledger, pages::reservations},
 };
 use quorate_core::{
     offer::SLOTS,
@@ -56,7 +56,7 @@ pub(super) fn check(ledger: &mut Ledger, step: &Step<'_>) {
             && suits(site.specification(), executor);
 
         let wanted = need * (dead.count() as u64).max((is_short && could_fit).into());
-        ledger.hold_added(AddedRule::RoomFirst, left(|_| true) >= wanted, || {
+        ledger.check(Invariant::RoomFirst, left(|_| true) >= wanted, || {
             step.says(format_args!(
                 "{} takes a slot of executor {}, where the service needs {wanted}",
                 placed.key, executor.id

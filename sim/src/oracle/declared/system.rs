@@ -5,7 +5,7 @@ use super::{
     placement::{suits, suits_tail},
     preemption::is_preempted,
 };
-use crate::oracle::{Ledger, Rule};
+use crate::oracle::{Invariant, Ledger};
 use quorate_core::{
     state::State,
     types::{ExecutorId, JobId},
@@ -50,7 +50,7 @@ pub(super) fn check(ledger: &mut Ledger, step: &Step<'_>, (id, job): (&JobId, &p
     if !job.specification().is_system() {
         return;
     }
-    ledger.hold(Rule::Covered, job.state() != pb::JobState::Finished, || {
+    ledger.check(Invariant::Covered, job.state() != pb::JobState::Finished, || {
         step.says(format_args!("job {id} has finished"))
     });
     if !super::is_active(job) {
@@ -62,10 +62,12 @@ pub(super) fn check(ledger: &mut Ledger, step: &Step<'_>, (id, job): (&JobId, &p
     for (key, task) in step.after.tasks(id) {
         let is_wanted = uncovered.remove(&key.number.into());
         let is_right = if task.executor == 0 { is_wanted } else { task.executor == u64::from(key.number) };
-        ledger.hold(Rule::Covered, is_right, || step.says(format_args!("no executor is to have {task:?}")));
+        ledger.check(Invariant::Covered, is_right, || {
+            step.says(format_args!("no executor is to have {task:?}"))
+        });
     }
 
-    ledger.hold(Rule::Covered, uncovered.is_empty(), || {
+    ledger.check(Invariant::Covered, uncovered.is_empty(), || {
         step.says(format_args!("job {id} has no task for the executors {uncovered:?}"))
     });
 }

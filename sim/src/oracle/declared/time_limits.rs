@@ -1,7 +1,7 @@
 //! The time limits of batch jobs and of their attempts.
 
 use super::{Memory, Step, is_active, job as find};
-use crate::oracle::{Ledger, Rule};
+use crate::oracle::{Invariant, Ledger};
 use quorate_core::{state::StopCause, types::JobId};
 use quorate_proto::v1 as pb;
 
@@ -14,7 +14,7 @@ pub(super) fn check(ledger: &mut Ledger, step: &Step<'_>, (id, job): (&JobId, &p
         let is_over = memory.created_ms + time_limit_ms <= time;
         let is_late = is_over && step.has_tended && is_active(job);
         let is_early = !is_over && step.after.job_facts(id).is_some_and(|facts| facts.has_timed_out);
-        ledger.hold(Rule::TimeLimited, !is_late && !is_early, || {
+        ledger.check(Invariant::TimeLimited, !is_late && !is_early, || {
             step.says(format_args!("job {id} was created at {}, and is {job:?}", memory.created_ms))
         });
     }
@@ -25,7 +25,7 @@ pub(super) fn check(ledger: &mut Ledger, step: &Step<'_>, (id, job): (&JobId, &p
         let is_over = task.online_since_ms + task_time_limit_ms <= time;
         let is_late = is_over && step.has_tended && is_active(job) && task.stopping.is_empty();
         let is_early = !is_over && step.after.task_facts(key).stop == Some(StopCause::TimeLimit);
-        ledger.hold(Rule::TimeLimited, !is_late && !is_early, || {
+        ledger.check(Invariant::TimeLimited, !is_late && !is_early, || {
             step.says(format_args!("task {key} may run for {task_time_limit_ms} ms, and is {task:?}"))
         });
     }

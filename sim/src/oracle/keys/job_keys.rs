@@ -1,7 +1,7 @@
 //! The keys that JobMasters and job workers write, in the model: `/_jobs/JOB/SERIAL/KEY`.
 
 use super::model::Model;
-use crate::oracle::{Ledger, Rule, declared::change_of, pages::records};
+use crate::oracle::{Invariant, Ledger, declared::change_of, pages::records};
 use bytes::Bytes;
 use pb::{client_reply::Body, client_request::Body as Ask, engine_change::Change};
 use quorate_core::{state::State, types::JobId};
@@ -76,7 +76,7 @@ pub(super) fn sweep(ledger: &mut Ledger, model: &mut Model, state: &State) -> bo
     let gone: Vec<Bytes> = all(model).map(|item| &item.key).filter(is_gone).cloned().collect();
 
     for key in &gone {
-        ledger.hold(Rule::ResourceKept, !has_job(state, key), || {
+        ledger.check(Invariant::ResourceKept, !has_job(state, key), || {
             format!("entry {} deletes {key:?}", state.index())
         });
         model.delete(model.revision + 1, |it| it.key == key);

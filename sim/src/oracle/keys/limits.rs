@@ -4,11 +4,11 @@
 
 use super::model::Model;
 use crate::oracle::{
-    Ledger, Rule,
+    Invariant, Ledger,
     reading::{refusal, short},
 };
 use pb::{client_reply::Body, keys_request::Call};
-use quorate_core::{command::Command, key_error::KeyError};
+use quorate_core::{command::LogCommand, key_error::KeyError};
 use quorate_proto::{
     etcd::{TxnRequest, event::EventType, request_op::Request},
     v1 as pb,
@@ -73,10 +73,10 @@ impl Limits {
         &mut self,
         ledger: &mut Ledger,
         model: &Model,
-        command: &Command,
+        command: &LogCommand,
         reply: &pb::ClientReply,
     ) {
-        if !matches!(command, Command::Put { .. } | Command::CompareAndSet { .. }) {
+        if !matches!(command, LogCommand::Put { .. } | LogCommand::CompareAndSet { .. }) {
             return;
         }
 
@@ -86,7 +86,7 @@ impl Limits {
             other => matches!(other, Some(Body::Put(_))),
         };
         if is_refused || has_written {
-            ledger.hold(Rule::FullTrue, is_refused == self.is_full(model), || {
+            ledger.check(Invariant::FullTrue, is_refused == self.is_full(model), || {
                 format!("{} is answered {reply:?}, under {:?}", short(command), self.set)
             });
         }

@@ -11,23 +11,23 @@ pub(crate) use job_keys::unswept_key;
 pub(super) use model::{revision_of, within};
 
 use super::{
-    Ledger, Rule,
+    Invariant, Ledger,
     reading::{is_denial, refusal, short},
 };
 use crate::common::{
     etcd_keys::FENCED,
     fixtures::{CHOSEN_IDS, ELECTION_KEY, ELECTION_WORK},
-    outline,
+    v1_form,
 };
 use limits::Limits;
 use model::Model;
 use published::Published;
 use quorate_core::{
-    command::{AddedCommand, Command},
+    command::LogCommand,
     key_error::KeyError,
     level::KEYS_LEVEL,
     limits::{EXPIRED_KEYS, KEY_LEASE_GRACE_MS, KEY_LEASE_TTL, piece},
-    state::{Applied, State},
+    state::{ApplyOutcome, State},
     types::{ClusterTime, Index, Term},
 };
 use quorate_proto::{
@@ -154,8 +154,8 @@ impl Keys {
         &mut self,
         ledger: &mut Ledger,
         state: &State,
-        (command, added): (&Command, Option<&AddedCommand>),
-        Applied { reply, touched, .. }: &Applied,
+        command: &LogCommand,
+        ApplyOutcome { reply, touched, .. }: &ApplyOutcome,
     ) -> &[Event] {
         let mut may_change = true;
         let known = self.model.events.len();
@@ -163,36 +163,30 @@ impl Keys {
         self.limits.applied(ledger, &self.model, command, reply);
 
         match (command, &reply.body) {
-            (Command::Put { key, value }, Some(Body::Put(_)))
+            (LogCommand::Put { key, value }, Some(Body::Put(_)))
             | (
-                Command::CompareAndSet { key, value, .. },
+                LogCommand::CompareAndSet { key, value, .. },
                 Some(Body::CompareAndSet(pb::CompareAndSetReply { succeeded: true, .. })),
             ) => {
                 self.model.put(next, &PutRequest::of(key.clone(), value.clone()));
             }
-            (Command::Delete { key }, Some(Body::Delete(_))) => {
+            (LogCommand::Delete { key }, Some(Body::Delete(_))) => {
                 _ = self.model.delete(next, |it| it.key == key);
             }
-            _ if let Some(AddedCommand::PutBatch(batch)) = added => {
-                self.put_batch(ledger, state, batch, reply);
-            }
-            _ if let Some(AddedCommand::FreeCompacted) = added => {
-                self.model.defragmented = self.model.compacted;
-            }
-            _ if let Some(AddedCommand::RenewKeyLeases { ids, .. }) = added => {
-                self.renew(ids, state.time());
-            }
-            (Command::Keys { request, .. }, _) => self.called(ledger, state, request, reply),
-            (Command::ExpireKeyLeases, _) => self.expire(ledger, state.time()),
-            (Command::CompactKeys { revision }, _) => {
+            (LogCommand::PutBatch { batch }, _) => self.put_batch(ledger, state, batch, reply),
+            (LogCommand::FreeCompacted, _) => self.model.defragmented = self.model.compacted,
+            (LogCommand::RenewKeyLeases { ids, .. }, _) => _ = self.renew(ids, state.time()),
+            (LogCommand::Keys { request, .. }, _) => self.called(ledger, state, request, reply),
+            (LogCommand::ExpireKeyLeases, _) => self.expire(ledger, state.time()),
+            (LogCommand::CompactKeys { revision }, _) => {
                 self.retention.compacts(ledger, state.time(), revision.signed(), self.model.compacted);
                 self.model.compacted = self.model.compacted.max(revision.signed());
             }
-            (Command::Jobs { request }, Some(Body::Engine(_))) => {
+            (LogCommand::Jobs { request }, Some(Body::Engine(_))) => {
                 job_keys::change(&mut self.model, state, request);
             }
-            (Command::Place, _) if job_keys::sweep(ledger, &mut self.model, state) => {}
-            (Command::SetLevel { .. }, _) => {}
+            (LogCommand::Place, _) if job_keys::sweep(ledger, &mut self.model, state) => {}
+            (LogCommand::SetLevel { .. }, _) => {}
             _ => may_change = false,
         }
 
@@ -205,7 +199,7 @@ impl Keys {
             self.model.events[known..].iter().filter(|it| it.kv.as_ref().is_some_and(|it| it.key == FENCED))
         {
             let [old, new] = [&event.prev_kv, &event.kv].map(|it| it.as_ref().map(|it| &it.value));
-            ledger.hold(Rule::Fenced, old <= new, || {
+            ledger.check(Invariant::Fenced, old <= new, || {
                 format!("the holder {new:?} writes after the holder {old:?}")
             });
         }
@@ -219,13 +213,14 @@ impl Keys {
         if new.key == ELECTION_WORK {
             let key = self.model.keys.get(ELECTION_KEY.as_bytes());
             let reigns = key.is_some_and(|it| it.version == 1 && new.value == it.create_revision.to_string());
-            ledger.hold(Rule::ReignFenced, reigns, || format!("{new:?} is written under {key:?}"));
+            ledger.check(Invariant::ReignFenced, reigns, || format!("{new:?} is written under {key:?}"));
         } else if new.key == ELECTION_KEY {
             let old = event.prev_kv.as_ref();
             let is_kept =
                 old.is_none_or(|old| (old.version, old.lease, &old.value) == (1, new.lease, &new.value));
-            ledger
-                .hold(Rule::LeaderKeyKept, is_kept && new.lease != 0, || format!("{old:?} becomes {new:?}"));
+            ledger.check(Invariant::LeaderKeyKept, is_kept && new.lease != 0, || {
+                format!("{old:?} becomes {new:?}")
+            });
         }
     }
 
@@ -252,8 +247,8 @@ impl Keys {
 
         let known = (model.revision, model.compacted, model.keys.len());
         let found = (state.revision().signed(), state.key_status().compacted.signed(), state.sizes().2);
-        ledger.hold_at_stake(
-            Rule::KeysCounted,
+        ledger.check_at_stake(
+            Invariant::KeysCounted,
             has_history && !model.keys.is_empty(),
             found == known || !has_history,
             || {
@@ -265,7 +260,7 @@ impl Keys {
         );
         let leases: BTreeMap<_, _> = state.key_leases().map(|it| (it.id, (it.ttl, it.ends_ms))).collect();
         let are_same = leases == model.leases && (has_history || leases.is_empty());
-        ledger.hold_at_stake(Rule::KeyLeaseKept, !leases.is_empty(), are_same, || {
+        ledger.check_at_stake(Invariant::KeyLeaseKept, !leases.is_empty(), are_same, || {
             format!(
                 "after entry {}, the leases are {leases:?}; the model says {:?}",
                 state.index(),
@@ -296,7 +291,7 @@ impl Keys {
             answer,
         });
         let said = said.map(|it| if it.cut { state.complete(request, &it).unwrap_or_default() } else { it });
-        ledger.hold(Rule::KeysAnswer, said == known, || {
+        ledger.check(Invariant::KeysAnswer, said == known, || {
             format!(
                 "entry {}, {}, is answered {}; the model says {}",
                 state.index(),
@@ -309,7 +304,7 @@ impl Keys {
         if let Some((request, whole)) = self.last.take()
             && let Ok(again) = state.complete(&request, &whole)
         {
-            ledger.hold(Rule::KeysAnswer, again == whole, || {
+            ledger.check(Invariant::KeysAnswer, again == whole, || {
                 format!("{} is completed as {}", short(&whole), short(&again))
             });
         }
@@ -332,7 +327,7 @@ impl Keys {
             if batch.puts.iter().any(|put| put.lease != 0 && !self.model.leases.contains_key(&put.lease)) {
                 Err(KeyError::LeaseNotFound)
             } else {
-                self.limits.admit(&self.model, &outline::of_puts(&batch.puts[..1]))
+                self.limits.admit(&self.model, &v1_form::of_puts(&batch.puts[..1]))
             };
         for put in batch.puts.iter().filter(|_| known.is_ok()) {
             let put = PutRequest { lease: put.lease, ..PutRequest::of(put.key.clone(), put.value.clone()) };
@@ -341,7 +336,7 @@ impl Keys {
 
         let known = known.map(|()| self.model.revision);
         let said = said.map(|it| it.revision);
-        ledger.hold(Rule::KeysAnswer, said == known, || {
+        ledger.check(Invariant::KeysAnswer, said == known, || {
             format!(
                 "entry {}, {}, is answered {said:?}; the model says {known:?}",
                 state.index(),
@@ -409,7 +404,7 @@ impl Keys {
             self.expired.insert(id, ledger.time);
             let reign = self.reign.1;
             let is_due = promised <= ledger.time && reign.plus_ms(KEY_LEASE_GRACE_MS) <= time;
-            ledger.hold(Rule::KeyLeaseKept, is_due && self.model.revoke(id).is_ok(), || {
+            ledger.check(Invariant::KeyLeaseKept, is_due && self.model.revoke(id).is_ok(), || {
                 format!("lease {id} expires at {time:?}; its leader began at {reign:?}, and it is promised until {promised} ns")
             });
         }
@@ -429,7 +424,7 @@ impl Keys {
                 let Bounds { revision, compacted, .. } = self.bounds_at(Index(reply.index));
                 let known = Model { compacted, ..self.model.at(revision) }.txn(txn).map(|it| (revision, it));
                 let said: Result<(_, TxnResponse), _> = said.map(|it| (it.revision, it.into_txn()));
-                ledger.hold(Rule::KeysAnswer, said == known, || {
+                ledger.check(Invariant::KeysAnswer, said == known, || {
                     format!("{} is answered {}; the model says {}", short(txn), short(&said), short(&known))
                 });
             }
@@ -455,7 +450,7 @@ impl Keys {
 
             // An answer that needs no entry can arrive after the expiry.
             if let Some(expired) = self.expired.get(&id).filter(|_| !self.model.leases.contains_key(&id)) {
-                ledger.hold(Rule::KeyLeaseKept, *promised <= *expired, || {
+                ledger.check(Invariant::KeyLeaseKept, *promised <= *expired, || {
                     format!("lease {id} has expired at {expired} ns, and is promised until {promised} ns")
                 });
             }

@@ -1,11 +1,11 @@
 //! The keys that say where the tasks of services listen, in the model.
 
 use super::model::Model;
-use crate::oracle::{Ledger, Rule, reading::record};
+use crate::oracle::{Invariant, Ledger, reading::record};
 use bytes::Bytes;
 use pb::client_reply::Body;
 use quorate_core::{
-    state::{RecordKey, State},
+    state::{RecordId, State},
     types::TaskKey,
 };
 use quorate_proto::{etcd::PutRequest, v1 as pb};
@@ -22,11 +22,11 @@ impl Published {
         ledger: &mut Ledger,
         model: &mut Model,
         state: &State,
-        touched: &[RecordKey],
+        touched: &[RecordId],
     ) {
         let known = model.events.len();
         let tasks = touched.iter().filter_map(|key| match key {
-            RecordKey::Task(key) | RecordKey::Ports(key) => Some(key),
+            RecordId::Task(key) | RecordId::Ports(key) => Some(key),
             _ => None,
         });
 
@@ -52,7 +52,7 @@ impl Published {
 
             let found = got.item.map(|item| item.value);
             let expected = model.keys.get(key).map(|item| &item.value);
-            ledger.hold(Rule::Published, found.as_ref() == expected, || {
+            ledger.check(Invariant::Published, found.as_ref() == expected, || {
                 format!("after entry {}, {key:?} is {found:?}; the model says {expected:?}", state.index())
             });
         }
@@ -74,9 +74,9 @@ fn withdraw(model: &mut Model, keys: Vec<(Bytes, i64)>) {
 fn entries(state: &State, key: &TaskKey) -> Option<Vec<(String, String)>> {
     let job = state.job(&key.job).filter(|job| job.progress.is_some())?;
     let task = state.task(key).filter(|it| it.state() == pb::TaskState::Online && it.stopping.is_empty())?;
-    let ports = record::<pb::TaskPorts>(state, &RecordKey::Ports(key.clone())).filter(|it| !it.stopping)?;
+    let ports = record::<pb::TaskPorts>(state, &RecordId::Ports(key.clone())).filter(|it| !it.stopping)?;
 
-    let replaced = record::<pb::JobVersion>(state, &RecordKey::JobVersion((key.job.clone(), task.version)));
+    let replaced = record::<pb::JobVersion>(state, &RecordId::JobVersion((key.job.clone(), task.version)));
     let specification =
         replaced.and_then(|it| it.specification).unwrap_or_else(|| job.specification().clone());
     let extension = specification.options().extension();

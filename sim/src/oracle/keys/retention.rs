@@ -2,7 +2,7 @@
 
 use crate::{
     metrics::situation::Situation,
-    oracle::{AddedRule, Ledger},
+    oracle::{Invariant, Ledger},
 };
 use quorate_core::types::ClusterTime;
 use quorate_proto::v1::key_limits::History;
@@ -50,7 +50,7 @@ impl Retention {
         }
 
         let is_allowed = settings.iter().any(|setting| revision <= self.most(*setting, now));
-        ledger.hold_added(AddedRule::HistoryKept, is_allowed, || {
+        ledger.check(Invariant::HistoryKept, is_allowed, || {
             format!("at {now:?} the history is compacted up to {revision}, under {settings:?}")
         });
     }

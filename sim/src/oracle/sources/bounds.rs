@@ -1,8 +1,8 @@
 //! Who has which source, and how that may change.
 
 use super::{Ask, Change, Picture, Step};
-use crate::oracle::{Ledger, Rule};
-use quorate_core::{command::Command, types::LeaseId};
+use crate::oracle::{Invariant, Ledger};
+use quorate_core::{command::LogCommand, types::LeaseId};
 use quorate_proto::v1 as pb;
 
 impl Picture {
@@ -25,49 +25,49 @@ impl Picture {
 pub(super) fn check(ledger: &mut Ledger, step: &Step<'_>) {
     let Step { before, after, .. } = step;
     let has_both_sides = after.bounds.len() == after.by_worker.len();
-    ledger.hold_at_stake(Rule::BoundOnce, !after.bounds.is_empty(), has_both_sides, || {
+    ledger.check_at_stake(Invariant::BoundOnce, !after.bounds.is_empty(), has_both_sides, || {
         step.says(&"the two sides")
     });
     for bound in after.bounds.values() {
         let mirror = pb::WorkerBound { source: bound.source.clone(), epoch: bound.epoch };
-        step.hold(ledger, Rule::BoundOnce, after.by_worker.get(&bound.worker) == Some(&mirror), bound);
+        step.check(ledger, Invariant::BoundOnce, after.by_worker.get(&bound.worker) == Some(&mirror), bound);
         let fits = after.workers.get(&bound.worker).is_some_and(|it| after.fits(it, &bound.source));
         let next_fits =
             bound.next.is_empty() || after.idle_for(&bound.source).any(|it| it.name == bound.next);
         let is_there = bound.releasing || after.sources.contains_key(&bound.source);
-        step.hold(ledger, Rule::BoundFits, fits && next_fits && is_there && !after.is_fenced, bound);
+        step.check(ledger, Invariant::BoundFits, fits && next_fits && is_there && !after.is_fenced, bound);
         if before
             .bounds
             .get(&bound.source)
             .is_none_or(|old| (old.epoch, &old.worker) != (bound.epoch, &bound.worker))
         {
-            step.hold(ledger, Rule::BoundOnce, bound.epoch == step.index, bound);
-            step.hold(ledger, Rule::BoundPreferred, is_preferred(step, bound), bound);
+            step.check(ledger, Invariant::BoundOnce, bound.epoch == step.index, bound);
+            step.check(ledger, Invariant::BoundPreferred, is_preferred(step, bound), bound);
         }
     }
     for old in before.bounds.values() {
         let has_stopped = after.workers.get(&old.worker).is_some_and(|it| it.lease == 0)
             || (old.releasing && step.heartbeat_of(old).is_some_and(|beat| beat.released == old.epoch));
         let kept = after.bounds.get(&old.source).filter(|it| it.epoch == old.epoch);
-        step.hold(
+        step.check(
             ledger,
-            Rule::BoundKept,
+            Invariant::BoundKept,
             kept.map_or(has_stopped, |it| !has_stopped && it.releasing >= old.releasing),
             old,
         );
     }
     for source in after.sources.keys().filter(|it| !after.bounds.contains_key(*it) && !after.is_fenced) {
-        step.hold(ledger, Rule::BoundSoon, after.idle_for(source).next().is_none(), source);
+        step.check(ledger, Invariant::BoundSoon, after.idle_for(source).next().is_none(), source);
     }
     for old in before.workers.values().filter(|it| it.lease != 0) {
         let has_ended = match (step.command, step.ask) {
-            (Command::ExpireLeases { leases }, _) => leases.contains(&LeaseId(old.lease)),
+            (LogCommand::ExpireLeases { leases }, _) => leases.contains(&LeaseId(old.lease)),
             (_, Some(Ask::LeaveWorker(it))) => (&it.name, it.incarnation) == (&old.name, old.incarnation),
             _ => false,
         };
         let stays =
             after.workers.get(&old.name).is_some_and(|it| it.lease != 0 && it.incarnation == old.incarnation);
-        step.hold(ledger, Rule::WorkerKept, stays != has_ended, old);
+        step.check(ledger, Invariant::WorkerKept, stays != has_ended, old);
     }
 }
 
@@ -87,7 +87,7 @@ fn is_preferred(step: &Step<'_>, bound: &pb::Bound) -> bool {
         return *named == bound.worker;
     }
     // Among many that expire at once, it may have passed through one.
-    if matches!(step.command, Command::ExpireLeases { leases } if leases.len() > 1) {
+    if matches!(step.command, LogCommand::ExpireLeases { leases } if leases.len() > 1) {
         return true;
     }
     let rank = |name: &String| {

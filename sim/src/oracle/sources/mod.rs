@@ -4,12 +4,12 @@ mod bounds;
 mod orders;
 mod stages;
 
-use super::{AddedRule, Ledger, Rule};
+use super::{Invariant, Ledger};
 use pb::{change_sources_request::Change, client_reply::Body, client_request::Body as Ask};
 use quorate_core::{
-    command::{AddedCommand, Command},
+    command::LogCommand,
     limits::PAGE_ITEMS,
-    state::{Applied, RecordKey, State},
+    state::{ApplyOutcome, RecordId, State},
 };
 use quorate_proto::{v1 as pb, v2, wire::Wire};
 use std::collections::BTreeMap;
@@ -57,7 +57,7 @@ impl Picture {
 struct Step<'a> {
     before: &'a Picture,
     after: &'a Picture,
-    command: &'a Command,
+    command: &'a LogCommand,
     ask: Option<&'a Ask>,
     skip: Option<&'a v2::SkipRequest>,
     index: u64,
@@ -77,17 +77,15 @@ impl Step<'_> {
             .then_some(beat)
     }
 
-    fn hold(&self, ledger: &mut Ledger, rule: Rule, holds: bool, what: &dyn core::fmt::Debug) {
-        ledger.hold(rule, holds, || self.says(what));
-    }
-
-    fn hold_added(&self, ledger: &mut Ledger, rule: AddedRule, holds: bool, what: &dyn core::fmt::Debug) {
-        ledger.hold_added(rule, holds, || self.says(what));
+    fn check(&self, ledger: &mut Ledger, rule: Invariant, holds: bool, what: &dyn core::fmt::Debug) {
+        ledger.check(rule, holds, || self.says(what));
     }
 
     fn says(&self, what: &dyn core::fmt::Debug) -> String {
-        let asked = self.skip.map_or_else(|| format!("{:?}", self.command), |skip| format!("{skip:?}"));
-        format!("entry {}, {asked}: {what:?}; before {:?}; after {:?}", self.index, self.before, self.after)
+        format!(
+            "entry {}, {:?}: {what:?}; before {:?}; after {:?}",
+            self.index, self.command, self.before, self.after
+        )
     }
 }
 
@@ -113,7 +111,7 @@ impl Sources {
             .filter(|it| it.source == bound.source && it.stage() != pb::Stage::Finished);
         let is_true = told.source.as_deref() == self.0.sources.get(&bound.source)
             && stored.eq(told.subtasks.iter().flat_map(|it| &it.subtask));
-        ledger.hold(Rule::WorkerObeys, is_true, || {
+        ledger.check(Invariant::WorkerObeys, is_true, || {
             format!("a worker is told {told:?}; stored is {:?}", self.0)
         });
     }
@@ -126,39 +124,27 @@ impl Sources {
             subtasks.filter_map(|it| self.0.orders.get(&format!("{}/{}", it.source, it.task))),
         );
 
-        ledger.hold_added(AddedRule::OrderKept, tail.orders.iter().eq(stored.iter().copied()), || {
+        ledger.check(Invariant::OrderKept, tail.orders.iter().eq(stored.iter().copied()), || {
             format!("a worker gets {:?}; stored is {stored:?}", tail.orders)
         });
     }
 
     /// `took_effect`: it was neither refused nor a repetition.
-    pub fn applied(
+    pub(crate) fn check_entry(
         &mut self,
         ledger: &mut Ledger,
         state: &State,
-        command: &Command,
-        applied: &Applied,
+        command: &LogCommand,
+        applied: &ApplyOutcome,
         took_effect: bool,
     ) {
-        self.applied_full(ledger, state, (command, None), applied, took_effect);
-    }
-
-    /// Like [`applied`](Self::applied). With an added command, the released one is its outline.
-    pub(super) fn applied_full(
-        &mut self,
-        ledger: &mut Ledger,
-        state: &State,
-        (command, added): (&Command, Option<&AddedCommand>),
-        applied: &Applied,
-        took_effect: bool,
-    ) {
-        let skip = if let Some(AddedCommand::Skip { request, .. }) = added { Some(request) } else { None };
-        let ask = if let Command::Sources { request } = command { request.body.as_ref() } else { None };
-        let matters = |key: &RecordKey| {
-            matches!(key, RecordKey::Worker(_) | RecordKey::Bound(_) | RecordKey::SourceFence)
-        };
-        if ask.is_none()
-            && !matches!(command, Command::SetLevel { .. })
+        let skip = if let LogCommand::Skip { request, .. } = command { Some(&**request) } else { None };
+        let ask = if let LogCommand::Sources { request } = command { request.body.as_ref() } else { None };
+        let matters =
+            |key: &RecordId| matches!(key, RecordId::Worker(_) | RecordId::Bound(_) | RecordId::SourceFence);
+        let is_asked = ask.is_some() || skip.is_some();
+        if !is_asked
+            && !matches!(command, LogCommand::SetLevel { .. })
             && !applied.touched.iter().any(matters)
         {
             return;
@@ -175,7 +161,7 @@ impl Sources {
         };
         let says_nothing = matches!(&applied.reply.body, Some(Body::ChangeSources(reply)) if !reply.changed);
         let is_whole = (took_effect && !says_nothing) || before == self.0;
-        ledger.hold_at_stake(Rule::SourcesWhole, ask.is_some(), is_whole, || step.says(&applied.reply));
+        ledger.check_at_stake(Invariant::SourcesWhole, is_asked, is_whole, || step.says(&applied.reply));
 
         if took_effect {
             orders::check(ledger, &step);
@@ -205,5 +191,5 @@ fn stored_as_sent(ledger: &mut Ledger, step: &Step<'_>) {
         }
         _ => return,
     };
-    step.hold(ledger, Rule::SourcesWhole, is_stored, &"it is stored as something else");
+    step.check(ledger, Invariant::SourcesWhole, is_stored, &"it is stored as something else");
 }

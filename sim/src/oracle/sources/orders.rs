@@ -3,7 +3,7 @@
 use super::{Change, Step};
 use crate::{
     common::fixtures::DATABASE_CONFIGS,
-    oracle::{AddedRule, Ledger},
+    oracle::{Invariant, Ledger},
 };
 use quorate_core::level::V2_LEVEL;
 use quorate_proto::{v1 as pb, v2};
@@ -17,7 +17,7 @@ pub(super) fn check(ledger: &mut Ledger, step: &Step<'_>) {
     let Step { before, after, .. } = step;
 
     for subtask in after.subtasks.values().filter(|it| has_database(it) && step.level >= V2_LEVEL) {
-        step.hold_added(ledger, AddedRule::DatabaseFree, subtask.load_worker.is_empty(), subtask);
+        step.check(ledger, Invariant::DatabaseFree, subtask.load_worker.is_empty(), subtask);
     }
 
     // An order stays until the next one, or until its subtask is stopped or updated.
@@ -33,7 +33,7 @@ pub(super) fn check(ledger: &mut Ledger, step: &Step<'_>) {
         expected.insert(key, order_of(skip, step.index));
     }
     if !expected.is_empty() || !after.orders.is_empty() {
-        step.hold_added(ledger, AddedRule::OrderKept, after.orders == expected, &expected);
+        step.check(ledger, Invariant::OrderKept, after.orders == expected, &expected);
     }
 }
 
@@ -55,5 +55,5 @@ fn check_others(ledger: &mut Ledger, step: &Step<'_>, key: &str) {
         before.subtasks.iter().find(|(other, old)| *other != key && after.subtasks.get(*other) != Some(old));
 
     let is_alone = changed.is_none() && before.bounds == after.bounds && before.sources == after.sources;
-    step.hold_added(ledger, AddedRule::SkipAlone, is_alone, &changed);
+    step.check(ledger, Invariant::SkipAlone, is_alone, &changed);
 }

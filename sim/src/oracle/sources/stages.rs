@@ -1,7 +1,7 @@
 //! What subtasks and relays are expected to do, and what is known of them.
 
 use super::{Change, Step, orders::has_database};
-use crate::oracle::{Ledger, Rule};
+use crate::oracle::{Invariant, Ledger};
 use pb::{Stage, StageAction};
 use quorate_core::level::V2_LEVEL;
 use quorate_proto::v1 as pb;
@@ -10,7 +10,7 @@ pub(super) fn check(ledger: &mut Ledger, step: &Step<'_>) {
     let Step { before, after, .. } = step;
     for (key, old) in &before.subtasks {
         let (new, wanted) = (after.subtasks.get(key), expected(step, old));
-        step.hold(ledger, Rule::StageFollows, new.map(pb::Subtask::expected) == wanted, old);
+        step.check(ledger, Invariant::StageFollows, new.map(pb::Subtask::expected) == wanted, old);
         let Some(new) = new else { continue };
         let bound = before.bounds.get(&old.source);
         let beat = bound.and_then(|bound| step.heartbeat_of(bound));
@@ -27,19 +27,19 @@ pub(super) fn check(ledger: &mut Ledger, step: &Step<'_>) {
         let stage = if has_moved && stage != Stage::Finished { Stage::New } else { stage };
         let is_loaded = old.loaded || stage == Stage::Finished || report.is_some_and(|it| it.loaded);
         let has_begun = old.begun || report.is_some_and(|it| it.begun);
-        step.hold(
+        step.check(
             ledger,
-            Rule::StageFollows,
+            Invariant::StageFollows,
             (new.stage(), new.loaded, new.begun) == (stage, is_loaded, has_begun),
             old,
         );
         // Simulated sources grow without end, so only a load can finish.
         let finishes = new.stage() == Stage::Finished && old.stage() != Stage::Finished;
-        step.hold(ledger, Rule::TargetWhole, !finishes || old.mode() == pb::TaskMode::Full, old);
+        step.check(ledger, Invariant::TargetWhole, !finishes || old.mode() == pb::TaskMode::Full, old);
 
         let is_freed = has_database(new) && step.level >= V2_LEVEL;
         let may_change = is_freed || new.loaded || !after.workers.contains_key(&old.load_worker);
-        step.hold(ledger, Rule::LoadPinned, may_change || new.load_worker == old.load_worker, old);
+        step.check(ledger, Invariant::LoadPinned, may_change || new.load_worker == old.load_worker, old);
     }
     for subtask in after.subtasks.values() {
         let (source, runs) = (after.sources.get(&subtask.source), subtask.expected() == Stage::Running);
@@ -49,7 +49,7 @@ pub(super) fn check(ledger: &mut Ledger, step: &Step<'_>) {
             .filter(|it| (&it.source, &it.target) == (&subtask.source, &subtask.target));
         let is_alone = has_database(subtask) || same_target.count() == 1;
         let is_allowed = source.is_some_and(|it| !it.disabled || !runs || subtask.stage() == Stage::Finished);
-        step.hold(ledger, Rule::SourcesWhole, is_allowed && is_alone, subtask);
+        step.check(ledger, Invariant::SourcesWhole, is_allowed && is_alone, subtask);
         let pinned = match after.bounds.get(&subtask.source).filter(|it| !it.releasing) {
             _ if !subtask.is_loading() => subtask.load_worker.is_empty(),
             // Below feature level 10, it depends on the level and on the config whether such a load is pinned.
@@ -57,7 +57,7 @@ pub(super) fn check(ledger: &mut Ledger, step: &Step<'_>) {
             Some(bound) if runs => subtask.load_worker == bound.worker,
             _ => subtask.load_worker.is_empty() || after.workers.contains_key(&subtask.load_worker),
         };
-        step.hold(ledger, Rule::LoadPinned, pinned, subtask);
+        step.check(ledger, Invariant::LoadPinned, pinned, subtask);
     }
     relays(ledger, step);
 }
@@ -100,9 +100,9 @@ fn expected(step: &Step<'_>, old: &pb::Subtask) -> Option<Stage> {
 fn relays(ledger: &mut Ledger, step: &Step<'_>) {
     let Step { before, after, .. } = step;
     for worker in after.workers.values() {
-        step.hold(
+        step.check(
             ledger,
-            Rule::SourcesWhole,
+            Invariant::SourcesWhole,
             worker.relay.is_empty() || after.sources.contains_key(&worker.relay),
             worker,
         );
@@ -110,7 +110,12 @@ fn relays(ledger: &mut Ledger, step: &Step<'_>) {
     for (name, source) in &after.sources {
         let ways =
             u8::from(source.relay_follows) + u8::from(after.workers.values().any(|it| it.relay == *name));
-        step.hold(ledger, Rule::SourcesWhole, ways == u8::from(source.relay() != Stage::Unspecified), source);
+        step.check(
+            ledger,
+            Invariant::SourcesWhole,
+            ways == u8::from(source.relay() != Stage::Unspecified),
+            source,
+        );
         let Some(old) = before.sources.get(name) else { continue };
         let wanted = match step.change() {
             _ if old.relay() == Stage::Unspecified => Stage::Running,
@@ -122,6 +127,11 @@ fn relays(ledger: &mut Ledger, step: &Step<'_>) {
             }
             _ => old.relay(),
         };
-        step.hold(ledger, Rule::StageFollows, [wanted, Stage::Unspecified].contains(&source.relay()), source);
+        step.check(
+            ledger,
+            Invariant::StageFollows,
+            [wanted, Stage::Unspecified].contains(&source.relay()),
+            source,
+        );
     }
 }

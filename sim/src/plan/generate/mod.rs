@@ -19,8 +19,8 @@ mod participants;
 mod points;
 mod repaired;
 mod scenes;
+mod service_actions;
 mod services;
-mod services_in_full;
 mod settings;
 mod single_fault_scenes;
 mod sources;
@@ -30,8 +30,8 @@ mod upgrades;
 mod users;
 
 use super::{
-    Action, ClientPlan, Damageable, DiskPlan, Fault, FaultKind, FullPlan, NetworkPlan, Operation, Plan,
-    RecoveryPlan, Settings, validate::TIME_MOST_MS,
+    Action, ClientPlan, Damageable, DiskPlan, Fault, FaultKind, NetworkPlan, Operation, Plan, RecoveryPlan,
+    RunPlan, Settings, validate::TIME_MOST_MS,
 };
 use crate::common::{endpoint::PLACES, random::again};
 use quorate_core::{level::VALUE_FILES_LEVEL, random::Rng};
@@ -125,19 +125,19 @@ fn pick<'a, T>(draws: &mut Rng, from: &'a [T]) -> &'a T {
     &from[draws.range(0, from.len() as u64 - 1) as usize]
 }
 
-/// Generates the plan of a seed, without the actions that only a [`FullPlan`] can hold.
+/// Generates the plan of a seed, without the actions that only a [`RunPlan`] can hold.
 #[must_use]
 pub fn generate(seed: u64, limits: &Limits) -> Plan {
-    FullPlan::generate(seed, limits, false).base
+    RunPlan::generate(seed, limits, false).base
 }
 
 /// Generates the plan of a seed for the stack level: a mixed one, with clients of the services that only that level runs.
 #[must_use]
 pub fn generate_with_services(seed: u64, limits: &Limits) -> Plan {
-    FullPlan::generate(seed, limits, true).base
+    RunPlan::generate(seed, limits, true).base
 }
 
-impl FullPlan {
+impl RunPlan {
     /// Generates the plan of a seed. `services`: for the stack level, with the clients of the services that only it runs.
     pub(crate) fn generate(seed: u64, limits: &Limits, services: bool) -> Self {
         let focus = if services {
@@ -167,7 +167,7 @@ impl FullPlan {
 
         services::add_to(&mut base);
         let mut plan = Self { base, settings: None, actions }.with_named_settings();
-        services_in_full::add_to(&mut plan);
+        service_actions::add_to(&mut plan);
         plan
     }
 }
@@ -315,7 +315,7 @@ impl Settings {
 
 impl Plan {
     /// How many items one piece of work takes at most, such as the tasks that one entry places; 0 = as in a shipped program. It
-    /// is drawn from the seed, in a plan that has faults. A [`FullPlan`] may name another size.
+    /// is drawn from the seed, in a plan that has faults. A [`RunPlan`] may name another size.
     #[must_use]
     pub fn piece_items(&self) -> usize {
         if self.generator < FIRST_WITH_PIECES || self.faults.is_empty() {

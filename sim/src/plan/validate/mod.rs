@@ -5,7 +5,7 @@ mod faults;
 mod operations;
 
 use super::{
-    ActionKind, ClockPlan, Fault, FaultKind, FullPlan, Plan, Settings,
+    ActionKind, ClockPlan, Fault, FaultKind, Plan, RunPlan, Settings,
     places::{Moves, first_missing},
 };
 use crate::common::{endpoint::PLACES, random::MILLION};
@@ -56,7 +56,7 @@ struct Sizes {
     clients: usize,
 }
 
-impl FullPlan {
+impl RunPlan {
     /// Checks whether the plan can run.
     pub(crate) fn validate(&self) -> Checked {
         self.base.validate()?;
@@ -152,17 +152,17 @@ impl Plan {
     /// Reads a plan of any generator.
     ///
     /// # Errors
-    /// It is not valid JSON, or has an unknown field or an invalid value. Or it has something that only a [`FullPlan`] can hold.
+    /// It is not valid JSON, or has an unknown field or an invalid value. Or it has something that only a [`RunPlan`] can hold.
     pub fn read(text: &str) -> Result<Self, Box<dyn std::error::Error + Send + Sync>> {
-        let plan = FullPlan::read(text)?;
+        let plan = RunPlan::read(text)?;
 
         // Without these parts the plan would be that of another run.
         if plan.settings() != Settings::implied_by(&plan.base) {
-            let right = "what the seed gives, or be read with `FullPlan::read`";
+            let right = "what the seed gives, or be read with `RunPlan::read`";
             return Err(wrong("settings", format!("{:?}", plan.settings()), right).into());
         }
         if !plan.actions.is_empty() {
-            let right = "0, or be read with `FullPlan::read`";
+            let right = "0, or be read with `RunPlan::read`";
             return Err(wrong("number of actions", plan.actions.len(), right).into());
         }
         Ok(plan.base)

@@ -1,11 +1,11 @@
 //! The log of a run as text, with one line for each event, in columns.
 
-use crate::{oracle::FullViolation, record::Recording};
+use crate::{oracle::InvariantViolation, record::Recording};
 use core::fmt::Write;
 
 /// The information at the beginning of the log.
 pub(super) struct Head<'a> {
-    pub(super) violation: Option<&'a FullViolation>,
+    pub(super) violation: Option<&'a InvariantViolation>,
     pub(super) hash: u64,
     pub(super) command: &'a str,
 }
@@ -24,8 +24,8 @@ fn beginning(head: &Head<'_>) -> String {
 /// Runs a plan on the stack level. Returns its events: the true time in nanoseconds, and a line with machine, event and details.
 #[cfg(madsim)]
 pub(super) fn stack_lines(
-    plan: &crate::plan::FullPlan,
-) -> (crate::record::outcome::FullOutcome, Vec<(u64, String)>) {
+    plan: &crate::plan::RunPlan,
+) -> (crate::record::outcome::RunOutcome, Vec<(u64, String)>) {
     use std::sync::{Arc, Mutex, PoisonError};
     let lines = Arc::new(Mutex::new(Vec::new()));
     let into = Arc::clone(&lines);

@@ -5,13 +5,13 @@ mod log;
 
 use crate::{
     bugs::planted::current_key,
-    oracle::{FullViolation, Violation},
-    plan::{FullPlan, Plan},
+    oracle::{InvariantViolation, Violation},
+    plan::{Plan, RunPlan},
     reports::timeline,
     runner::{
-        recorded_run::run_recorded_full,
+        recorded_run::execute_recorded,
         run::Level,
-        shrink::{FullShrunk, Options, Shrunk, events_bound, operations, shrink_full},
+        shrink::{Options, Shrunk, ShrunkRun, events_bound, operations, shrink_run},
     },
 };
 use anyhow::Context;
@@ -74,17 +74,17 @@ impl fmt::Display for Repro {
 /// # Errors
 /// The directory or its files cannot be written.
 pub fn make(plan: &Plan, options: Options<'_>, root: &Path) -> anyhow::Result<Option<Repro>> {
-    Ok(make_full(&plan.clone().into(), options, root)?.map(|(made, _)| made))
+    Ok(shrink_and_write(&plan.clone().into(), options, root)?.map(|(made, _)| made))
 }
 
-/// Like [`make`], for a full plan. Also returns the violation under its own rule.
-pub(crate) fn make_full(
-    plan: &FullPlan,
+/// Like [`make`], for a [`RunPlan`]. Also returns the violation under its own rule.
+pub(crate) fn shrink_and_write(
+    plan: &RunPlan,
     options: Options<'_>,
     root: &Path,
-) -> anyhow::Result<Option<(Repro, FullViolation)>> {
-    let Some(shrunk) = shrink_full(plan, options) else { return Ok(None) };
-    write_full(shrunk, options.level, root).map(Some)
+) -> anyhow::Result<Option<(Repro, InvariantViolation)>> {
+    let Some(shrunk) = shrink_run(plan, options) else { return Ok(None) };
+    write_shrunk(shrunk, options.level, root).map(Some)
 }
 
 /// Writes the directory of a shrunk plan, unless it already contains a smaller plan that violates the same rule.
@@ -92,11 +92,11 @@ pub(crate) fn make_full(
 /// # Errors
 /// The directory or its files cannot be written.
 pub fn write(shrunk: Shrunk, level: Level, root: &Path) -> anyhow::Result<Repro> {
-    write_full(shrunk.into(), level, root).map(|(made, _)| made)
+    write_shrunk(shrunk.into(), level, root).map(|(made, _)| made)
 }
 
 /// Like [`write()`], with the whole of the shrunk plan.
-fn write_full(shrunk: FullShrunk, level: Level, root: &Path) -> anyhow::Result<(Repro, FullViolation)> {
+fn write_shrunk(shrunk: ShrunkRun, level: Level, root: &Path) -> anyhow::Result<(Repro, InvariantViolation)> {
     let directory = root.join(name(&shrunk.violation, level));
     fs::create_dir_all(&directory).with_context(|| format!("cannot make {}", directory.display()))?;
     let path = directory.join(PLAN);
@@ -112,43 +112,37 @@ fn write_full(shrunk: FullShrunk, level: Level, root: &Path) -> anyhow::Result<(
     }
     let outcome = match level {
         Level::Core => {
-            let (outcome, recording) = run_recorded_full(plan);
-            let head = log::Head {
-                violation: outcome.violation.as_ref(),
-                hash: outcome.released.hash,
-                command: &command,
-            };
+            let (outcome, recording) = execute_recorded(plan);
+            let head =
+                log::Head { violation: outcome.violation.as_ref(), hash: outcome.hash, command: &command };
             put(LOG, log::text(&head, &recording))?;
-            put(TIMELINE, timeline::full_page(&plan.base, &outcome, &recording, &command)?)?;
+            put(TIMELINE, timeline::page_of_run(&plan.base, &outcome, &recording, &command)?)?;
             outcome
         }
         #[cfg(madsim)]
         Level::Stack => {
             let (outcome, lines) = log::stack_lines(plan);
-            let head = log::Head {
-                violation: outcome.violation.as_ref(),
-                hash: outcome.released.hash,
-                command: &command,
-            };
+            let head =
+                log::Head { violation: outcome.violation.as_ref(), hash: outcome.hash, command: &command };
             put(LOG, log::stack_text(&head, &lines))?;
             outcome
         }
     };
     let violation = outcome.violation.unwrap_or_else(|| shrunk.violation.clone());
     let made = Repro {
-        violation: violation.released(),
+        violation: violation.narrow(),
         level,
-        hash: outcome.released.hash,
+        hash: outcome.hash,
         kept: older.is_some(),
         command,
-        shrunk: shrunk.released,
+        shrunk: shrunk.figures,
         directory,
     };
     Ok((made, violation))
 }
 
 /// The name of the directory. It differs between levels, because their plans are not comparable.
-fn name(violation: &FullViolation, level: Level) -> String {
+fn name(violation: &InvariantViolation, level: Level) -> String {
     match level {
         Level::Core => violation.rule.signature(),
         #[cfg(madsim)]
@@ -157,12 +151,12 @@ fn name(violation: &FullViolation, level: Level) -> String {
 }
 
 /// The existing plan, if it is smaller and still violates the same rule within a bounded number of events.
-fn older(path: &Path, level: Level, full: &FullShrunk) -> Option<FullPlan> {
-    let shrunk = &full.released;
-    let plan = FullPlan::read(&fs::read_to_string(path).ok()?).ok()?;
-    let outcome = level.run_full_within(&plan, events_bound(shrunk.events))?;
+fn older(path: &Path, level: Level, full: &ShrunkRun) -> Option<RunPlan> {
+    let shrunk = &full.figures;
+    let plan = RunPlan::read(&fs::read_to_string(path).ok()?).ok()?;
+    let outcome = level.execute_within(&plan, events_bound(shrunk.events))?;
     let same = outcome.violation.is_some_and(|violation| violation.rule == full.violation.rule);
-    let size = (plan.spans().count(), operations(&plan.base), outcome.released.events);
+    let size = (plan.spans().count(), operations(&plan.base), outcome.events);
     (same && size < (shrunk.faults, shrunk.operations, shrunk.events)).then_some(plan)
 }
 

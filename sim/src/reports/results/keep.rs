@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{
     bugs::planted::current_key,
-    oracle::{FullRule, Rule},
+    oracle::{Invariant, Rule},
     plan::GENERATOR,
     runner::{
         run::Job,
@@ -80,7 +80,7 @@ impl FinishedSearch<'_> {
     }
 
     /// The seeds that violated one rule, with the file of their shrunk plan.
-    fn group(&self, rule: FullRule, group: &Group<'_>, plan: Option<&PathBuf>) -> Failing {
+    fn group(&self, rule: Invariant, group: &Group<'_>, plan: Option<&PathBuf>) -> Failing {
         Failing {
             origin: self.origin(),
             signature: rule.signature(),
@@ -123,8 +123,8 @@ impl FinishedSearch<'_> {
 /// The lines of a search: first the whole, then each group of failures.
 #[must_use]
 pub fn records(finished: &FinishedSearch<'_>) -> Vec<Record> {
-    let groups = finished.summary.groups().into_iter().map(|group| (group.rule.into(), group));
-    let plans = finished.plans.iter().map(|(rule, path)| ((*rule).into(), path.clone()));
+    let groups = finished.summary.groups().into_iter().map(|group| (group.rule.widen(), group));
+    let plans = finished.plans.iter().map(|(rule, path)| (rule.widen(), path.clone()));
 
     records_by_rule(finished, &groups.collect(), &plans.collect())
 }
@@ -132,8 +132,8 @@ pub fn records(finished: &FinishedSearch<'_>) -> Vec<Record> {
 /// Like [`records`], with groups and plans for any rule, in the place of those that the search holds.
 pub(crate) fn records_by_rule(
     finished: &FinishedSearch<'_>,
-    groups: &BTreeMap<FullRule, Group<'_>>,
-    plans: &BTreeMap<FullRule, PathBuf>,
+    groups: &BTreeMap<Invariant, Group<'_>>,
+    plans: &BTreeMap<Invariant, PathBuf>,
 ) -> Vec<Record> {
     let summary = finished.summary;
     let diverged = summary.diverged.iter().next();

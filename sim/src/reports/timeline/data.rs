@@ -3,7 +3,7 @@
 use crate::{
     common::endpoint::Actor,
     plan::Plan,
-    record::{Fate, Recording, outcome::FullOutcome},
+    record::{Fate, Recording, outcome::RunOutcome},
 };
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -28,7 +28,7 @@ impl<'a> Texts<'a> {
 }
 
 /// All data that the page needs.
-pub(super) fn columns(plan: &Plan, outcome: &FullOutcome, recording: &Recording, command: &str) -> Value {
+pub(super) fn columns(plan: &Plan, outcome: &RunOutcome, recording: &Recording, command: &str) -> Value {
     let first = recording.events.len().saturating_sub(EVENTS_MAX);
     let mut texts = Texts::default();
     let lane = |actor: Actor| recording.actors.iter().position(|other| *other == actor).unwrap_or(0);
@@ -43,7 +43,7 @@ pub(super) fn columns(plan: &Plan, outcome: &FullOutcome, recording: &Recording,
             "step": violation.step,
         })),
         "seed": plan.seed.to_string(),
-        "hash": format!("{:016x}", outcome.released.hash),
+        "hash": format!("{:016x}", outcome.hash),
         "command": command,
         "left_out": first,
         "end": recording.end,

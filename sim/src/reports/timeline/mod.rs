@@ -7,7 +7,7 @@ use crate::{
     plan::Plan,
     record::{
         Recording,
-        outcome::{FullOutcome, Outcome},
+        outcome::{Outcome, RunOutcome},
     },
 };
 
@@ -27,13 +27,13 @@ const SCRIPTS: [&str; 6] = [
 /// # Errors
 /// The data cannot be written as JSON.
 pub fn page(plan: &Plan, outcome: &Outcome, recording: &Recording, command: &str) -> anyhow::Result<String> {
-    full_page(plan, &outcome.clone().into(), recording, command)
+    page_of_run(plan, &outcome.clone().into(), recording, command)
 }
 
 /// Like [`page`], with the whole outcome.
-pub(crate) fn full_page(
+pub(crate) fn page_of_run(
     plan: &Plan,
-    outcome: &FullOutcome,
+    outcome: &RunOutcome,
     recording: &Recording,
     command: &str,
 ) -> anyhow::Result<String> {

@@ -3,7 +3,7 @@
 //! need.
 
 use super::{reduce::reduce, search::Search};
-use crate::plan::{FlowPlan, FullPlan, LogPlan, Operation, Settings, places::names};
+use crate::plan::{FlowPlan, LogPlan, Operation, RunPlan, Settings, places::names};
 use core::ops::Range;
 use quorate_core::level::FIRST_LEVEL;
 use serde::{Serialize, de::DeserializeOwned};
@@ -11,7 +11,7 @@ use serde_json::Value;
 use std::time::Duration;
 
 /// The plan with harmless values everywhere, except for faults, times and counts.
-fn benign(plan: &FullPlan) -> FullPlan {
+fn benign(plan: &RunPlan) -> RunPlan {
     let mut calm = plan.base.clone();
     calm.masters.timing_ms = [50, 250, 450, 400, 5_000];
     calm.masters.snapshot_entries = 100_000;
@@ -51,7 +51,7 @@ fn benign(plan: &FullPlan) -> FullPlan {
 
     // Settings that the plan does not name stay so: the caller may only be able to keep its base.
     let settings = plan.settings.and(Some(Settings::HARMLESS));
-    FullPlan { base: calm, settings, actions: plan.actions.clone() }
+    RunPlan { base: calm, settings, actions: plan.actions.clone() }
 }
 
 /// Collects the paths of all values. A list of numbers counts as one value.
@@ -72,7 +72,7 @@ fn leaves<'a>(value: &'a Value, path: String, into: &mut Vec<(String, &'a Value)
 }
 
 /// The values of a plan that are not harmless.
-fn differences(plan: &FullPlan) -> Vec<(String, Value)> {
+fn differences(plan: &RunPlan) -> Vec<(String, Value)> {
     let (Ok(here), Ok(calm)) = (serde_json::to_value(plan), serde_json::to_value(benign(plan))) else {
         return Vec::new();
     };
@@ -82,12 +82,12 @@ fn differences(plan: &FullPlan) -> Vec<(String, Value)> {
     all.into_iter().filter(differs).map(|(path, value)| (path, value.clone())).collect()
 }
 
-fn calmer(plan: &FullPlan, range: Range<usize>) -> Option<FullPlan> {
+fn calmer(plan: &RunPlan, range: Range<usize>) -> Option<RunPlan> {
     let mut written = serde_json::to_value(plan).ok()?;
     for (path, value) in differences(plan).get(range)? {
         *written.pointer_mut(path)? = value.clone();
     }
-    let mut plan = FullPlan::from_json(written).ok()?;
+    let mut plan = RunPlan::from_json(written).ok()?;
     // Masters that are not listed have the default, so a list of defaults can be dropped.
     if plan.base.masters.flow.iter().all(|flow| *flow == FlowPlan::default()) {
         plan.base.masters.flow.clear();
@@ -115,13 +115,13 @@ pub(super) fn faults(search: &mut Search<'_>) -> bool {
 /// Tries the milder forms of each kind in a list, the mildest first. `kind_at` finds the kind at a place in that list.
 fn soften<Kind: Clone + Serialize + DeserializeOwned + Sync>(
     search: &mut Search<'_>,
-    kind_at: fn(&mut FullPlan, usize) -> Option<&mut Kind>,
+    kind_at: fn(&mut RunPlan, usize) -> Option<&mut Kind>,
 ) -> bool {
     let mut changed = false;
     let mut place = 0;
     while let Some(kind) = kind_at(&mut search.best, place) {
         let milder = milder(&*kind);
-        let with = |plan: &FullPlan, number: usize| {
+        let with = |plan: &RunPlan, number: usize| {
             let mut plan = plan.clone();
             *kind_at(&mut plan, place)? = milder.get(number)?.clone();
             Some(plan)
@@ -204,7 +204,7 @@ mod tests {
 
     #[test]
     fn a_named_setting_is_made_harmless_by_itself() {
-        let mut plan = FullPlan::from(generate(1, &Limits::default()));
+        let mut plan = RunPlan::from(generate(1, &Limits::default()));
         assert!(differences(&plan).iter().all(|(path, _)| !path.starts_with("/settings")));
 
         plan.settings = Some(Settings { piece_items: 2, clients_killed: true, ..Settings::HARMLESS });

@@ -1,6 +1,6 @@
 //! Shrinks a plan for each planted bug, and makes a table of their sizes.
 
-use super::{FullShrunk, Options, Shrunk, shrink_full};
+use super::{Options, Shrunk, ShrunkRun, shrink_run};
 use crate::{
     bugs::{
         STACK_LAYER,
@@ -26,27 +26,27 @@ pub fn table(
     options: Options<'_>,
     mut each: impl FnMut(&Row),
 ) -> Vec<Row> {
-    full_table(seeds, limits, options, |bug, found| each(&row_of(bug, found)))
+    shrink_each_bug(seeds, limits, options, |bug, found| each(&row_of(bug, found)))
 }
 
-fn row_of(bug: &'static str, found: Option<&(u64, FullShrunk)>) -> Row {
-    Row { bug, found: found.map(|(seed, shrunk)| (*seed, shrunk.released.clone())) }
+fn row_of(bug: &'static str, found: Option<&(u64, ShrunkRun)>) -> Row {
+    Row { bug, found: found.map(|(seed, shrunk)| (*seed, shrunk.figures.clone())) }
 }
 
 /// Like [`table`]. `each` gets the name of every bug, and the whole of what was found.
-pub(crate) fn full_table(
+pub(crate) fn shrink_each_bug(
     seeds: &Range<u64>,
     limits: &Limits,
     options: Options<'_>,
-    mut each: impl FnMut(&'static str, Option<&(u64, FullShrunk)>),
+    mut each: impl FnMut(&'static str, Option<&(u64, ShrunkRun)>),
 ) -> Vec<Row> {
     let before = current();
     let row = |bug: &Bug| {
         plant(Some(*bug));
         let found = seeds.clone().find_map(|seed| {
-            let plan = Level::Core.full_plan(seed, limits);
-            Level::Core.run_full(&plan, true, None).violation?;
-            Some((seed, shrink_full(&plan, options)?))
+            let plan = Level::Core.plan_of(seed, limits);
+            Level::Core.execute(&plan, true, None).violation?;
+            Some((seed, shrink_run(&plan, options)?))
         });
         each(bug.key(), found.as_ref());
         row_of(bug.key(), found.as_ref())

@@ -2,7 +2,7 @@
 
 use super::search::Search;
 use crate::plan::{
-    FullPlan, Operation,
+    Operation, RunPlan,
     places::{Moves, moved},
 };
 use core::ops::Range;
@@ -13,7 +13,7 @@ pub(super) fn masters(search: &mut Search<'_>) -> bool {
     loop {
         let count = search.best.base.masters.clocks.len() as u8;
         let pairs: Vec<[u8; 2]> = (0..count).flat_map(|a| (0..a).map(move |b| [a, b])).collect();
-        let fewer = |plan: &FullPlan, number: usize| without_masters(plan, pairs.get(number)?);
+        let fewer = |plan: &RunPlan, number: usize| without_masters(plan, pairs.get(number)?);
         if count < 3 || search.first(pairs.len(), fewer).is_none() {
             return changed;
         }
@@ -41,7 +41,7 @@ fn place_without(gone: &[u8]) -> impl Fn(u8) -> Option<u8> {
     }
 }
 
-fn without_masters(plan: &FullPlan, gone: &[u8]) -> Option<FullPlan> {
+fn without_masters(plan: &RunPlan, gone: &[u8]) -> Option<RunPlan> {
     let mut plan = plan.clone();
     let place = place_without(gone);
     let mut number = 0..;
@@ -60,7 +60,7 @@ fn without_masters(plan: &FullPlan, gone: &[u8]) -> Option<FullPlan> {
     (founded && !plan.base.masters.clocks.is_empty()).then_some(plan)
 }
 
-fn without_executor(plan: &FullPlan, gone: usize) -> FullPlan {
+fn without_executor(plan: &RunPlan, gone: usize) -> RunPlan {
     let mut plan = plan.clone();
     plan.base.executors.clocks.remove(gone);
     follow(&mut plan, Moves { executor: &place_without(&[gone as u8]), ..Moves::NONE });
@@ -68,7 +68,7 @@ fn without_executor(plan: &FullPlan, gone: usize) -> FullPlan {
 }
 
 /// The plan without some of its clients.
-pub(super) fn without_clients(plan: &FullPlan, gone: Range<usize>) -> FullPlan {
+pub(super) fn without_clients(plan: &RunPlan, gone: Range<usize>) -> RunPlan {
     let mut plan = plan.clone();
     let places: Vec<u8> = gone.clone().map(|place| place as u8).collect();
     plan.base.clients.drain(gone);
@@ -77,7 +77,7 @@ pub(super) fn without_clients(plan: &FullPlan, gone: Range<usize>) -> FullPlan {
 }
 
 /// Renumbers machines in faults and in the core, and removes faults whose machine is gone.
-fn follow(plan: &mut FullPlan, moves: Moves<'_>) {
+fn follow(plan: &mut RunPlan, moves: Moves<'_>) {
     if let Some(recovery) = &mut plan.base.recovery {
         recovery.master = (moves.master)(recovery.master).unwrap_or(0);
     }

@@ -11,12 +11,12 @@ mod reduce;
 mod search;
 mod times;
 
-pub(crate) use bugs::full_table;
+pub(crate) use bugs::shrink_each_bug;
 pub use bugs::{Row, table};
 
 use crate::{
-    oracle::{FullViolation, Violation},
-    plan::{FullPlan, Plan},
+    oracle::{InvariantViolation, Violation},
+    plan::{Plan, RunPlan},
     runner::run::Level,
 };
 use search::Search;
@@ -95,17 +95,17 @@ pub struct Shrunk {
     pub finished: bool,
 }
 
-/// A [`Shrunk`] with what came after its release.
+/// A shrunk run: its whole plan, the violation, and the figures of the search.
 #[derive(Clone, Debug)]
-pub(crate) struct FullShrunk {
-    pub(crate) released: Shrunk,
-    pub(crate) plan: FullPlan,
-    pub(crate) violation: FullViolation,
+pub(crate) struct ShrunkRun {
+    pub(crate) figures: Shrunk,
+    pub(crate) plan: RunPlan,
+    pub(crate) violation: InvariantViolation,
 }
 
-impl From<Shrunk> for FullShrunk {
-    fn from(released: Shrunk) -> Self {
-        Self { plan: released.plan.clone().into(), violation: released.violation.clone().into(), released }
+impl From<Shrunk> for ShrunkRun {
+    fn from(figures: Shrunk) -> Self {
+        Self { plan: figures.plan.clone().into(), violation: figures.violation.clone().into(), figures }
     }
 }
 
@@ -118,15 +118,15 @@ pub fn operations(plan: &Plan) -> usize {
 /// Shrinks a failing plan. `None`: the plan does not fail.
 #[must_use]
 pub fn shrink(plan: &Plan, options: Options<'_>) -> Option<Shrunk> {
-    shrink_full(&plan.clone().into(), options).map(|shrunk| shrunk.released)
+    shrink_run(&plan.clone().into(), options).map(|shrunk| shrunk.figures)
 }
 
-/// Like [`shrink`], for a full plan.
-pub(crate) fn shrink_full(plan: &FullPlan, options: Options<'_>) -> Option<FullShrunk> {
+/// Like [`shrink`], for a [`RunPlan`].
+pub(crate) fn shrink_run(plan: &RunPlan, options: Options<'_>) -> Option<ShrunkRun> {
     let start = Instant::now();
-    let outcome = options.level.run_full(plan, true, None);
+    let outcome = options.level.execute(plan, true, None);
     let violation = outcome.violation.clone()?;
-    let mut search = Search::new(plan.clone(), violation.clone(), outcome.released.events, options, start);
+    let mut search = Search::new(plan.clone(), violation.clone(), outcome.events, options, start);
     let mut finished = false;
     for others in [0, OTHER_SEEDS] {
         search.others = others;
@@ -143,12 +143,12 @@ pub(crate) fn shrink_full(plan: &FullPlan, options: Options<'_>) -> Option<FullS
         times::truncate(&mut search);
     }
     let (best, runs, cut) = (search.best, search.runs, search.cut);
-    let outcome = options.level.run_full(&best, true, None);
+    let outcome = options.level.execute(&best, true, None);
     let violation = outcome.violation.unwrap_or(violation);
-    let released = Shrunk {
-        violation: violation.released(),
-        hash: outcome.released.hash,
-        events: outcome.released.events,
+    let figures = Shrunk {
+        violation: violation.narrow(),
+        hash: outcome.hash,
+        events: outcome.events,
         faults_before: plan.spans().count(),
         faults: best.spans().count(),
         operations_before: operations(&plan.base),
@@ -158,7 +158,7 @@ pub(crate) fn shrink_full(plan: &FullPlan, options: Options<'_>) -> Option<FullS
         finished: finished && !cut,
         plan: best.base.clone(),
     };
-    Some(FullShrunk { released, plan: best, violation })
+    Some(ShrunkRun { figures, plan: best, violation })
 }
 
 /// Runs all stages once. Returns whether anything was removed.

@@ -1,15 +1,15 @@
 //! Removes items from lists: all of them, then halves, quarters, and single ones.
 
 use super::{machines::without_clients, search::Search};
-use crate::plan::FullPlan;
+use crate::plan::RunPlan;
 use core::ops::Range;
 
 /// Removes items where possible, and returns whether it did. `count` returns the number of items in a plan, `without` a
 /// plan without a range of them.
 pub(super) fn reduce(
     search: &mut Search<'_>,
-    count: impl Fn(&FullPlan) -> usize,
-    without: impl Fn(&FullPlan, Range<usize>) -> Option<FullPlan> + Sync,
+    count: impl Fn(&RunPlan) -> usize,
+    without: impl Fn(&RunPlan, Range<usize>) -> Option<RunPlan> + Sync,
 ) -> bool {
     let mut changed = false;
     let mut chunk = count(&search.best);

@@ -3,8 +3,8 @@
 use super::{Options, Progress, operations};
 use crate::bugs::planted::{current, plant};
 use crate::{
-    oracle::{FullViolation, Rule},
-    plan::FullPlan,
+    oracle::{Invariant, InvariantViolation},
+    plan::RunPlan,
 };
 use core::hash::Hasher;
 use quorate_core::random::mix;
@@ -34,9 +34,9 @@ const TELL: Duration = Duration::from_millis(100);
 /// The search.
 pub(super) struct Search<'a> {
     /// The smallest failing plan so far.
-    pub(super) best: FullPlan,
+    pub(super) best: RunPlan,
     /// The violation in its run.
-    pub(super) violation: FullViolation,
+    pub(super) violation: InvariantViolation,
     /// How many plans were run.
     pub(super) runs: u64,
     /// How many other seeds each candidate is tried with.
@@ -55,15 +55,15 @@ pub(super) struct Search<'a> {
 
 struct Found {
     place: usize,
-    plan: FullPlan,
-    violation: FullViolation,
+    plan: RunPlan,
+    violation: InvariantViolation,
     events: u64,
 }
 
 impl<'a> Search<'a> {
     pub(super) fn new(
-        best: FullPlan,
-        violation: FullViolation,
+        best: RunPlan,
+        violation: InvariantViolation,
         events: u64,
         options: Options<'a>,
         start: Instant,
@@ -94,7 +94,7 @@ impl<'a> Search<'a> {
     pub(super) fn first(
         &mut self,
         count: usize,
-        candidate: impl Fn(&FullPlan, usize) -> Option<FullPlan> + Sync,
+        candidate: impl Fn(&RunPlan, usize) -> Option<RunPlan> + Sync,
     ) -> Option<usize> {
         if count == 0 || self.over() {
             return None;
@@ -127,7 +127,7 @@ impl<'a> Search<'a> {
                     continue;
                 }
                 runs.fetch_add(1, Ordering::Relaxed);
-                let outcome = search.options.level.run_full_within(&plan, bound);
+                let outcome = search.options.level.execute_within(&plan, bound);
                 let mut found = found.lock().unwrap_or_else(PoisonError::into_inner);
                 match outcome {
                     Some(outcome) if search.same(outcome.violation.as_ref()) => {
@@ -135,7 +135,7 @@ impl<'a> Search<'a> {
                         if let Some(violation) = outcome.violation
                             && found.0.as_ref().is_none_or(|found| place < found.place)
                         {
-                            found.0 = Some(Found { place, plan, violation, events: outcome.released.events });
+                            found.0 = Some(Found { place, plan, violation, events: outcome.events });
                         }
                     }
                     _ => found.1.push(mark),
@@ -159,12 +159,12 @@ impl<'a> Search<'a> {
     }
 
     /// Tries a single candidate.
-    pub(super) fn one(&mut self, candidate: impl Fn(&FullPlan) -> Option<FullPlan> + Sync) -> bool {
+    pub(super) fn one(&mut self, candidate: impl Fn(&RunPlan) -> Option<RunPlan> + Sync) -> bool {
         self.first(1, |plan, _| candidate(plan)).is_some()
     }
 
     /// Whether this is a violation of the same rule.
-    fn same(&self, violation: Option<&FullViolation>) -> bool {
+    fn same(&self, violation: Option<&InvariantViolation>) -> bool {
         violation.is_some_and(|violation| violation.rule == self.violation.rule)
     }
 
@@ -184,25 +184,25 @@ impl<'a> Search<'a> {
 
     /// Whether the violation happened in the phase with faults. The time of a panic is unknown.
     pub(super) fn before_settling(&self) -> bool {
-        self.violation.rule != Rule::Panic.into()
+        self.violation.rule != Invariant::Panic
             && self.violation.time < self.best.base.duration_ms * 1_000_000
     }
 }
 
-fn reseed(mut plan: FullPlan, number: u64) -> FullPlan {
+fn reseed(mut plan: RunPlan, number: u64) -> RunPlan {
     if number > 0 {
         plan.base.seed = mix(plan.base.seed ^ number.wrapping_mul(0x9E37_79B9_7F4A_7C15)) >> 32;
     }
     plan
 }
 
-fn fingerprint(plan: &FullPlan) -> u64 {
+fn fingerprint(plan: &RunPlan) -> u64 {
     let mut hasher = SipHasher13::new();
     hasher.write(&serde_json::to_vec(plan).unwrap_or_default());
     hasher.finish()
 }
 
 /// Whether a plan is valid and a correct cluster recovers from it.
-pub(super) fn valid(plan: &FullPlan) -> bool {
+pub(super) fn valid(plan: &RunPlan) -> bool {
     plan.validate().is_ok() && plan.base.survivable()
 }

@@ -1,7 +1,7 @@
 //! Makes a plan shorter: it removes everything after the violation, closes gaps, and shortens faults and rounds times.
 
 use super::{reduce::reduce, search::Search};
-use crate::plan::{FullPlan, Plan};
+use crate::plan::{Plan, RunPlan};
 
 const MILLISECOND: u64 = 1_000_000;
 /// The length to which a gap is reduced, in milliseconds.
@@ -35,7 +35,7 @@ pub(super) fn truncate(search: &mut Search<'_>) -> bool {
 }
 
 /// The beginnings and ends of everything in the plan.
-fn planned(plan: &FullPlan) -> Vec<u64> {
+fn planned(plan: &RunPlan) -> Vec<u64> {
     let faults = plan.spans().flat_map(|(at_ms, for_ms)| [at_ms, at_ms + for_ms]);
     let operations = plan.base.clients.iter().flat_map(|client| &client.operations);
     let mut times: Vec<u64> = faults.chain(operations.map(|operation| operation.at_ms)).collect();
@@ -46,7 +46,7 @@ fn planned(plan: &FullPlan) -> Vec<u64> {
 }
 
 /// Moves everything after a time forward.
-fn earlier(plan: &FullPlan, after: u64, by: u64) -> FullPlan {
+fn earlier(plan: &RunPlan, after: u64, by: u64) -> RunPlan {
     let mut plan = plan.clone();
     let moved = |at: u64| if at > after { at - by } else { at };
     for (at_ms, for_ms) in plan.spans_mut() {
@@ -84,7 +84,7 @@ fn close_gaps(search: &mut Search<'_>, part: u64) -> bool {
             .filter(|&(by, _)| by >= GAP)
             .collect();
         gaps.sort_unstable_by(|one, other| other.cmp(one));
-        let shorter = |plan: &FullPlan, number: usize| {
+        let shorter = |plan: &RunPlan, number: usize| {
             let (by, after) = *gaps.get(number)?;
             Some(earlier(plan, after, by))
         };
@@ -104,7 +104,7 @@ fn shorten_faults(search: &mut Search<'_>) -> bool {
             .into_iter()
             .filter(|&length| length < long && length >= SHORTEST)
             .collect();
-        let with = |plan: &FullPlan, number: usize| {
+        let with = |plan: &RunPlan, number: usize| {
             let mut plan = plan.clone();
             *plan.spans_mut().nth(place)?.1 = *lengths.get(number)?;
             Some(plan)
@@ -115,7 +115,7 @@ fn shorten_faults(search: &mut Search<'_>) -> bool {
 }
 
 /// The times of a plan that are not multiples of a unit.
-fn uneven(plan: &mut FullPlan, unit: u64) -> Vec<&mut u64> {
+fn uneven(plan: &mut RunPlan, unit: u64) -> Vec<&mut u64> {
     let Plan { faults, clients, .. } = &mut plan.base;
     let actions = plan.actions.iter_mut().flat_map(|action| [&mut action.at_ms, &mut action.for_ms]);
     let faults = faults.iter_mut().flat_map(|fault| [&mut fault.at_ms, &mut fault.for_ms]);

@@ -5,11 +5,11 @@
 
 use super::connection::{Server, is_uncertain};
 use crate::{
-    oracle::{Ledger, Rule, reading::short},
+    oracle::{Invariant, Ledger, reading::short},
     stack::World,
 };
 use quorate_core::{
-    command::{Command, Proposal},
+    command::{LogCommand, LogProposal},
     state::{ApplyContext, State},
     types::Index,
 };
@@ -50,7 +50,7 @@ fn must_not_repeat(request: &pb::KeysRequest) -> bool {
 
 impl Change {
     fn check_count(&self, ledger: &mut Ledger, request: &pb::KeysRequest) {
-        ledger.hold(Rule::AppliedOnce, self.applied.len() <= self.calls, || {
+        ledger.check(Invariant::AppliedOnce, self.applied.len() <= self.calls, || {
             let entries = Vec::from_iter(self.applied.iter().map(|(index, _)| index));
             format!("{} is applied at {entries:?}; clients allow for {} times", short(request), self.calls)
         });
@@ -64,19 +64,19 @@ impl Answers {
         ledger: &mut Ledger,
         before: &State,
         index: Index,
-        proposal: &Proposal,
+        proposal: &LogProposal,
     ) {
-        let Command::Keys { request, once: false } = proposal.command.clone().split().1 else { return };
+        let LogCommand::Keys { request, once: false } = &proposal.command else { return };
         let Some(change) = self.changes.get_mut(&request.encode_to_vec()) else { return };
 
         // The rules of the log hold this answer against the model.
         let mut state = before.clone();
-        let applied = state.apply(&ApplyContext { index }, proposal.clone());
+        let applied = state.apply_proposal(&ApplyContext { index }, proposal.clone());
         let Some(Body::Keys(reply)) = applied.reply.body else { return };
-        let whole = if reply.cut { state.complete(&request, &reply).unwrap_or_default() } else { reply };
+        let whole = if reply.cut { state.complete(request, &reply).unwrap_or_default() } else { reply };
 
         change.applied.push((index, pb::KeysReply { changed: false, ..whole }));
-        change.check_count(ledger, &request);
+        change.check_count(ledger, request);
     }
 
     /// Notes a put that a committed batch has made.
@@ -140,7 +140,7 @@ impl Call {
         self.check_age(world, reply.revision);
 
         let index = world.commits.at_revision(reply.revision.unsigned_abs()).map(|(first, _)| first);
-        world.ledger.hold(Rule::AnswerCommitted, index.is_some(), || {
+        world.ledger.check(Invariant::AnswerCommitted, index.is_some(), || {
             format!(
                 "{} is answered as of revision {}, which no entry made",
                 short(&self.request),
@@ -158,7 +158,7 @@ impl Call {
         match answer {
             Ok(reply) => {
                 let is_its_entry = |(index, known): &(Index, _)| *index > self.committed && known == reply;
-                ledger.hold(Rule::KeysAnswer, change.applied.iter().any(is_its_entry), || {
+                ledger.check(Invariant::KeysAnswer, change.applied.iter().any(is_its_entry), || {
                     let request = short(&self.request);
                     format!("{request} is answered {}; the log has {}", short(reply), short(&change.applied))
                 });
@@ -179,10 +179,12 @@ impl Call {
         let is_same_run = world.masters[self.server.place].run == self.server.run;
 
         if !self.request.is_serializable() {
-            world.ledger.hold(Rule::RealTime, revision >= self.answered, || told(self.answered));
+            world.ledger.check(Invariant::RealTime, revision >= self.answered, || told(self.answered));
         } else if is_same_run && Duration::from_nanos(world.time() - self.begun) < ETCD_CATCH_UP {
             // After that time a master may answer from the state that it has.
-            world.ledger.hold(Rule::OwnWrites, revision >= self.answered_there, || told(self.answered_there));
+            world
+                .ledger
+                .check(Invariant::OwnWrites, revision >= self.answered_there, || told(self.answered_there));
         }
 
         if is_same_run {

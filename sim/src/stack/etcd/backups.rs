@@ -2,7 +2,7 @@
 
 use super::connection::Connections;
 use crate::{
-    oracle::Rule,
+    oracle::Invariant,
     stack::{Simulation, World},
 };
 use futures::TryStreamExt as _;
@@ -54,7 +54,7 @@ impl Simulation {
         };
 
         world.count(if etcd_backup::begins_as_database(&file) { "a backup for etcd" } else { "a backup" });
-        world.ledger.hold(Rule::BackupWhole, fault.is_none(), || fault.clone().unwrap_or_default());
+        world.ledger.check(Invariant::BackupWhole, fault.is_none(), || fault.clone().unwrap_or_default());
     }
 }
 

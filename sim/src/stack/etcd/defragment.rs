@@ -2,7 +2,7 @@
 
 use super::connection::Connections;
 use crate::{
-    oracle::AddedRule,
+    oracle::Invariant,
     stack::{Simulation, World},
 };
 use prost::bytes::Bytes;
@@ -65,7 +65,7 @@ impl Simulation {
         if let Some(Ok(_)) = timeout(PATIENCE, master.defragment(DefragmentRequest {})).await {
             let mut world = self.world();
             let left = world.file_with(place, &replaced);
-            world.ledger.hold_added(AddedRule::ValuesPurged, left.is_none() || is_cut_off, || {
+            world.ledger.check(Invariant::ValuesPurged, left.is_none() || is_cut_off, || {
                 format!("node {} still has {left:?}", place + 1)
             });
         }

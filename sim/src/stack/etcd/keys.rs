@@ -1,7 +1,7 @@
 //! Sends a call on keys or leases with the method of etcd's API that carries it, and has the answer checked.
 
 use super::answers::Call;
-use crate::{common::outline, oracle::reading::short, stack::SimulatedClient};
+use crate::{common::v1_form, oracle::reading::short, stack::SimulatedClient};
 use futures::{TryStreamExt as _, future::join_all, stream};
 use quorate_net::Connection;
 use quorate_proto::{
@@ -19,7 +19,7 @@ const PUTS_AT_ONCE: usize = 4;
 impl SimulatedClient {
     /// Makes a call over etcd's API, once.
     pub(in crate::stack) async fn call_etcd(&mut self, request: pb::KeysRequest) {
-        if let Some(batch) = outline::put_batch(&request) {
+        if let Some(batch) = v1_form::put_batch(&request) {
             // Round after round, so that faults often strike while a batch is under way.
             for puts in batch.puts.chunks(PUTS_AT_ONCE) {
                 if !self.put_at_once(puts).await {
@@ -53,7 +53,7 @@ impl SimulatedClient {
     /// Sends some puts without waiting for their answers, so that the master may make a batch of them. Returns whether all are made.
     async fn put_at_once(&mut self, puts: &[v2::BatchedPut]) -> bool {
         let server = self.connections.server();
-        let requests = Vec::from_iter(puts.chunks(1).map(outline::of_puts));
+        let requests = Vec::from_iter(puts.chunks(1).map(v1_form::of_puts));
         let calls = Vec::from_iter(
             requests.iter().map(|it| Call::begin(&mut self.simulation.world(), it.clone(), server)),
         );

@@ -5,7 +5,7 @@ use super::{
     queue::{LOCK, holder},
 };
 use crate::{
-    oracle::Rule,
+    oracle::Invariant,
     stack::{SimulatedClient, Simulation},
 };
 use bytes::Bytes;
@@ -210,8 +210,8 @@ impl SimulatedClient {
         let keys = &world.commits.reference.etcd;
         let holder = holder(keys, keys.revision().cast_signed());
 
-        world.ledger.hold(
-            Rule::LockPasses,
+        world.ledger.check(
+            Invariant::LockPasses,
             !is_stuck || holder.as_ref().is_some_and(|it| it.version > 1),
             || {
                 format!(

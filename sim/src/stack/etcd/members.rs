@@ -2,7 +2,7 @@
 //! its client URL when it starts, and a voter promotes itself.
 
 use crate::{
-    oracle::Rule,
+    oracle::Invariant,
     plan::ServiceStep,
     stack::{SimulatedClient, Simulation, World, addresses::address},
 };
@@ -72,7 +72,7 @@ impl World {
         for (place, record) in self.added() {
             let votes = record.part() == MemberPart::Voter;
             let may_vote = !is_learner(place) || self.promotions.contains(&place);
-            self.ledger.hold(Rule::AddedAsAsked, !votes || may_vote, || {
+            self.ledger.check(Invariant::AddedAsAsked, !votes || may_vote, || {
                 format!("{record:?} was added as a learner")
             });
 

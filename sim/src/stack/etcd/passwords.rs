@@ -1,6 +1,6 @@
 //! The rule of who is let in, checked on the passwords that the committed log gives one user.
 
-use crate::oracle::{Ledger, Rule};
+use crate::oracle::{Invariant, Ledger};
 use quorate_core::{state::State, types::Index};
 use std::collections::BTreeMap;
 
@@ -63,7 +63,7 @@ impl Passwords {
         let mut meanwhile = self.admitted.range(since..).map(|(_, admitted)| admitted);
 
         let is_allowed = meanwhile.any(|it| *it == Admitted::Anybody || Some(it) == own.as_ref());
-        ledger.hold(Rule::LoginTrue, is_allowed, || {
+        ledger.check(Invariant::LoginTrue, is_allowed, || {
             format!("{login} is let in; from entry {since} on there is {:?}", self.admitted.range(since..))
         });
     }

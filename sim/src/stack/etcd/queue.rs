@@ -1,8 +1,8 @@
 //! The rules of the queue behind the services `Lock` and `Election`, checked on the keys that the committed log gives.
 
-use crate::oracle::{Ledger, Rule, keys::Keys};
+use crate::oracle::{Invariant, Ledger, keys::Keys};
 use bytes::Bytes;
-use quorate_core::command::Command;
+use quorate_core::command::LogCommand;
 use quorate_proto::{
     etcd::{KeyValue, RangeRequest, compare::TargetUnion},
     v1::keys_request::Call,
@@ -45,10 +45,10 @@ impl Queue {
         ledger: &mut Ledger,
         keys: &Keys,
         before: i64,
-        command: &Command,
+        command: &LogCommand,
     ) {
         // Of all who write these keys, only a master that withdraws a contender compares when the key was changed.
-        let Command::Keys { request, .. } = command else { return };
+        let LogCommand::Keys { request, .. } = command else { return };
         let Some(Call::Txn(txn)) = &request.call else { return };
         let [compare] = &txn.compare[..] else { return };
         if !compare.key.starts_with(LOCK.as_bytes())
@@ -74,7 +74,7 @@ impl Queue {
         revision: i64,
     ) {
         let holder = holder(keys, revision);
-        ledger.hold(Rule::LockHeld, holder.as_ref().is_some_and(|it| it.key == key && it.lease == lease), || {
+        ledger.check(Invariant::LockHeld, holder.as_ref().is_some_and(|it| it.key == key && it.lease == lease), || {
             format!(
                 "{key:?} is given the lock at revision {revision}, where the oldest contender is {holder:?}"
             )
@@ -86,7 +86,7 @@ impl Queue {
 
     fn check(&self, ledger: &mut Ledger) {
         let lost = self.granted.intersection(&self.withdrawn).next();
-        ledger.hold(Rule::LockHeld, lost.is_none(), || {
+        ledger.check(Invariant::LockHeld, lost.is_none(), || {
             format!("a master deletes {lost:?}, which holds the lock")
         });
     }

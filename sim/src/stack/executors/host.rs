@@ -3,11 +3,11 @@
 use super::{job_type, output::Writer};
 use crate::{
     common::{
-        outline,
         random::{Purpose, within},
+        v1_form,
     },
     machines::{clock::Clock, executor::labels},
-    oracle::{Rule, launches, reading::brief},
+    oracle::{Invariant, launches, reading::brief},
     stack::Simulation,
 };
 use futures::{FutureExt as _, future::BoxFuture};
@@ -19,7 +19,7 @@ use quorate_net::{
     Client,
     agent::{
         MasterLink,
-        machine::{Attempt, BrokerAccess, FullAttempt, Guard, Machine, Order, Output},
+        machine::{Attempt, BrokerAccess, Guard, Machine, Order, Output, TaskAttempt},
     },
     engine::Role,
     rt::{Duration, Tasks, lock, mpsc, spawn},
@@ -72,7 +72,7 @@ impl Machine for Host {
         self.reads_tails
     }
 
-    async fn prepare_full(&self, attempt: &FullAttempt) -> Result<(), ProcessEvent> {
+    async fn prepare_full(&self, attempt: &TaskAttempt) -> Result<(), ProcessEvent> {
         {
             let mut world = self.simulation.world();
             let world = &mut *world;
@@ -144,7 +144,7 @@ impl Machine for Host {
         spawn(async move {
             let is_refused = Role::connect(&access.address, &access.token).await.is_err();
             let says = || format!("the broker accepts the token of {attempt}, which has ended");
-            simulation.world().ledger.hold(Rule::EngineFenced, is_refused, says);
+            simulation.world().ledger.check(Invariant::EngineFenced, is_refused, says);
         });
     }
 }
@@ -185,10 +185,10 @@ impl MasterLink for WatchedLink {
 
     async fn request_added(&self, request: v2::AddedRequest, timeout: Duration) -> Option<v2::FullReply> {
         let sent = self.simulation.now();
-        let outline = outline::of_request(&request);
+        let v1 = v1_form::of_request(&request);
         let reply = self.client.request_added(request, timeout).await;
 
-        self.watch(&outline, sent, reply.as_ref().and_then(|it| it.released.as_ref()));
+        self.watch(&v1, sent, reply.as_ref().and_then(|it| it.released.as_ref()));
         reply
     }
 }

@@ -4,7 +4,7 @@
 use super::RESOURCES;
 use crate::{
     common::random::Purpose,
-    oracle::Rule,
+    oracle::Invariant,
     stack::{MILLISECOND, SimulatedClient, Simulation, World},
 };
 use quorate_core::{random::Rng, types::JobId};
@@ -78,9 +78,12 @@ impl Program {
     }
 
     /// Checks a rule that holds only while the process does.
-    fn hold(&self, rule: Rule, holds: bool, message: impl FnOnce() -> String) {
+    fn check(&self, rule: Invariant, holds: bool, message: impl FnOnce() -> String) {
         if self.is_alive() {
-            self.simulation.world().ledger.hold(rule, holds, || format!("{} {}", self.attempt.id, message()));
+            self.simulation
+                .world()
+                .ledger
+                .check(rule, holds, || format!("{} {}", self.attempt.id, message()));
         }
     }
 
@@ -128,7 +131,7 @@ impl Program {
         if context.business().put(&key, value.clone()).await.is_ok()
             && let Ok(read) = context.business().get(&key).await
         {
-            self.hold(Rule::AnswerValue, read.as_ref().is_some_and(|it| *it == value), || {
+            self.check(Invariant::AnswerValue, read.as_ref().is_some_and(|it| *it == value), || {
                 format!("has put {value}, and reads {read:?}")
             });
         }
@@ -163,7 +166,7 @@ impl Program {
         if let Ok(names) = resource.list().await {
             let missing = expected.iter().find(|name| !names.contains(name));
             let foreign = names.iter().find(|name| !name.starts_with(prefix));
-            self.hold(Rule::ResourceData, missing.or(foreign).is_none(), || {
+            self.check(Invariant::ResourceData, missing.or(foreign).is_none(), || {
                 format!("lists {prefix}: missing is {missing:?}, and foreign {foreign:?}")
             });
         }
@@ -171,7 +174,7 @@ impl Program {
         let Some(name) = expected.first() else { return };
         let read = resource.read(name).await;
         let is_right = read.as_ref().map_or_else(|status| status.code() != Code::NotFound, |it| it == name);
-        self.hold(Rule::ResourceData, is_right, || format!("reads {name} as {read:?}"));
+        self.check(Invariant::ResourceData, is_right, || format!("reads {name} as {read:?}"));
     }
 }
 
@@ -211,7 +214,7 @@ impl SimulatedClient {
 
         let mut world = simulation.world();
         let left = world.resource_files();
-        world.ledger.hold(Rule::GarbageDeleted, left.is_empty(), || {
+        world.ledger.check(Invariant::GarbageDeleted, left.is_empty(), || {
             format!("all jobs are deleted, and {left:?} stays")
         });
     }

@@ -13,7 +13,7 @@ use super::{Simulation, World, etcd::logins::usual_login};
 use crate::{
     common::random::{Purpose, draw},
     machines::{clock::Clock, executor::labels},
-    oracle::Rule,
+    oracle::Invariant,
     plan::{ExecutorsPlan, Plan, founders::CLUSTER},
 };
 use files::MemoryFiles;
@@ -173,7 +173,7 @@ impl Simulation {
     /// Runs an agent like `quorate agent`, until the machine is killed.
     async fn run_agent(self, place: usize) {
         let Ok(listener) = Listener::bind(&format!("{}:7003", ip(place))).await else {
-            return self.world().fail(Rule::Contract, format!("executor {} has no address", place + 1));
+            return self.world().fail(Invariant::Contract, format!("executor {} has no address", place + 1));
         };
         let terminate = Arc::new(Notify::new());
         let (parts, masters) = self.begin_agent(place, listener, Arc::clone(&terminate));
@@ -184,7 +184,9 @@ impl Simulation {
             world.executors[place].up = false;
             world.executors[place].terminate = None;
             world.tell_executor(place, "ended", || format!("{ended:?}"));
-            world.ledger.hold(Rule::Stopped, ended.is_ok(), || format!("executor {}: {ended:?}", place + 1));
+            world
+                .ledger
+                .check(Invariant::Stopped, ended.is_ok(), || format!("executor {}: {ended:?}", place + 1));
             world.agent_ended(place);
         }
         pending::<()>().await;

@@ -2,7 +2,7 @@
 
 use crate::{
     common::random::{again, within},
-    oracle::Rule,
+    oracle::Invariant,
     stack::{SimulatedClient, Simulation},
 };
 use quorate_core::{random::Rng, types::AttemptId};
@@ -105,7 +105,7 @@ impl SimulatedClient {
             && part.data == wanted
             && part.offset + wanted.len() as u64 == part.length;
 
-        world.ledger.hold(Rule::OutputTrue, is_true, || {
+        world.ledger.check(Invariant::OutputTrue, is_true, || {
             format!(
                 "{request:?} gets {part:?} in place of {:?}; before it: {before:?}",
                 String::from_utf8_lossy(&wanted)

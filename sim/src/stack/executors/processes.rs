@@ -4,7 +4,7 @@
 use crate::{
     common::random::{Purpose, again, within},
     machines::{executor::Process, process_options::Hosted},
-    oracle::{Rule, health::run_health_check, processes::ProcessReport, results::Claim},
+    oracle::{Invariant, health::run_health_check, processes::ProcessReport, results::Claim},
     plan::Behaviour,
     stack::{MILLISECOND, Simulation, World},
 };
@@ -168,7 +168,7 @@ impl World {
             self.down(serial, event);
         } else if late {
             let is_starved = running.unfed_since.is_some_and(|since| since + FED_WITHIN < now);
-            self.ledger.hold(Rule::GuardFed, !is_starved, || {
+            self.ledger.check(Invariant::GuardFed, !is_starved, || {
                 format!("the guard of {} is not told of a renewed lease", process.attempt)
             });
             self.count("killed by its guard");
@@ -300,8 +300,9 @@ impl World {
     /// Checks an attempt that an agent forgets: nothing of it may run.
     pub(super) fn forget(&mut self, place: usize, attempt: &AttemptId) {
         let runs = self.processes_of(place).any(|(_, it)| it.process.attempt == *attempt);
-        self.ledger
-            .hold(Rule::Contract, !runs, || format!("machine {place} forgets {attempt}, which still runs"));
+        self.ledger.check(Invariant::Contract, !runs, || {
+            format!("machine {place} forgets {attempt}, which still runs")
+        });
     }
 
     /// The process of an agent has ended. Its guards notice that, and kill its tasks.

@@ -4,7 +4,7 @@
 
 use super::{TTL, access};
 use crate::{
-    oracle::{AddedRule, Rule},
+    oracle::Invariant,
     plan::FaultKind,
     stack::{MILLISECOND, SECOND, Simulation, World, clients::connect, etcd::logins::usual_login},
 };
@@ -63,8 +63,7 @@ impl World {
         self.count("a master has lost its lease");
 
         let is_excused = is_ousted && !self.is_etcd_well();
-        self.ledger
-            .hold_added(AddedRule::NothingLost, is_excused, || format!("node {}: {reason}", place + 1));
+        self.ledger.check(Invariant::NothingLost, is_excused, || format!("node {}: {reason}", place + 1));
     }
 
     /// Checks that no executor's lease has ended, which kills its tasks.
@@ -83,7 +82,7 @@ impl World {
                 .executors
                 .iter()
                 .position(|it| it.lease_until > Time(0) && it.lease_until < it.clock.local(now));
-            self.ledger.hold_added(AddedRule::NothingLost, lapsed.is_none(), || {
+            self.ledger.check(Invariant::NothingLost, lapsed.is_none(), || {
                 format!("the lease of the executor on machine {lapsed:?} has ended")
             });
         }
@@ -104,7 +103,7 @@ impl World {
         }
 
         if self.is_etcd_well() {
-            self.ledger.hold_added(AddedRule::HangPassed, now <= deadline, || {
+            self.ledger.check(Invariant::HangPassed, now <= deadline, || {
                 format!("a call of the etcd has taken {} ms", (now - begun) / MILLISECOND)
             });
         }
@@ -141,7 +140,7 @@ impl Simulation {
             if world.are_both_well() {
                 // An error of the client comes before the lock is held.
                 let is_kept = matches!(ended, Ok(_) | Err(LockError::Client(_)));
-                world.ledger.hold_added(AddedRule::NothingLost, is_kept, || format!("a lock: {ended:?}"));
+                world.ledger.check(Invariant::NothingLost, is_kept, || format!("a lock: {ended:?}"));
             }
         }
     }
@@ -162,9 +161,7 @@ impl Simulation {
         world.check_wait(begun);
         // It gives up if even its new token has ended.
         if world.is_etcd_well() && world.etcd().tokens_ended_at < begun {
-            world
-                .ledger
-                .hold_added(AddedRule::HangPassed, leader.is_ok(), || format!("a visitor: {leader:?}"));
+            world.ledger.check(Invariant::HangPassed, leader.is_ok(), || format!("a visitor: {leader:?}"));
         }
     }
 
@@ -179,9 +176,9 @@ impl Simulation {
                 let mut world = self.world();
                 world.event(name, "reigns", || leadership.token().to_string());
                 let other = world.metastore().promise.reigning.replace(name);
-                world
-                    .ledger
-                    .hold(Rule::ActsAlone, other.is_none(), || format!("{name} leads beside {other:?}"));
+                world.ledger.check(Invariant::ActsAlone, other.is_none(), || {
+                    format!("{name} leads beside {other:?}")
+                });
             }
 
             let is_kept = select! {
@@ -193,9 +190,7 @@ impl Simulation {
             let mut world = self.world();
             world.metastore().promise.reigning = None;
             if world.is_etcd_well() {
-                world
-                    .ledger
-                    .hold_added(AddedRule::NothingLost, is_kept, || format!("{name} has lost its reign"));
+                world.ledger.check(Invariant::NothingLost, is_kept, || format!("{name} has lost its reign"));
             }
         }
     }
@@ -223,7 +218,7 @@ impl Simulation {
 
         while is_awaited() {
             if self.now() > end + REIGN_WITHIN {
-                return self.world().fail(Rule::Liveness, "no leader writes to the etcd".to_owned());
+                return self.world().fail(Invariant::Liveness, "no leader writes to the etcd".to_owned());
             }
             self.wait_ms(LOOK_MS).await;
         }

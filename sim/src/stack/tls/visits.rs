@@ -5,7 +5,7 @@ use super::{
     issuing::{Authority, Certificate, YEAR, wall_seconds},
 };
 use crate::{
-    oracle::AddedRule,
+    oracle::Invariant,
     stack::{
         SimulatedClient, World,
         addresses::{address, tls_address},
@@ -172,15 +172,15 @@ impl SimulatedClient {
 
         if let Some(objection) = objection {
             world.count("a bad certificate was shown");
-            world.ledger.hold_added(AddedRule::CertificateChecked, outcome.is_err(), || {
+            world.ledger.check(Invariant::CertificateChecked, outcome.is_err(), || {
                 format!("{about} is let in, although {objection}")
             });
         } else if visit.certificate.is_some_and(|it| world.is_good(it, newest)) {
             let is_turned_away = |status: &Status| {
                 is_refused(status) || KeyError::of(status.message()) == Some(KeyError::NoUser)
             };
-            world.ledger.hold_added(
-                AddedRule::CertificateTaken,
+            world.ledger.check(
+                Invariant::CertificateTaken,
                 !outcome.as_ref().is_err_and(is_turned_away),
                 || format!("{about} is good, and gets {outcome:?}"),
             );
@@ -250,7 +250,7 @@ impl SimulatedClient {
             Err(error) => {
                 // A process does not begin to use a certificate in its last second.
                 let has_expired = certificate.is_some_and(|it| it.ends <= wall_seconds());
-                self.simulation.world().ledger.hold_added(AddedRule::CertificateTaken, has_expired, || {
+                self.simulation.world().ledger.check(Invariant::CertificateTaken, has_expired, || {
                     format!("{certificate:?} is not loaded: {error}")
                 });
                 None

@@ -1,7 +1,7 @@
 //! The file server on which workers keep their targets, and the rules for the bytes there.
 
 use crate::{
-    oracle::Rule,
+    oracle::Invariant,
     stack::{Simulation, World},
 };
 use quorate_core::random::Rng;
@@ -173,8 +173,8 @@ impl SharedFiles {
         let counted =
             serde_json::from_slice(text).ok().and_then(|it: serde_json::Value| it["bytes"].as_u64());
 
-        self.simulation.world().ledger.hold(
-            Rule::TargetWhole,
+        self.simulation.world().ledger.check(
+            Invariant::TargetWhole,
             counted.is_some_and(|it| it <= synced),
             || format!("{} counts {counted:?} bytes, and {synced} are synced", path.display()),
         );
@@ -193,10 +193,10 @@ impl SharedFiles {
         let before = lock(&self.server).epochs.insert(path.clone(), self.epoch);
 
         let World { ledger, .. } = &mut *self.simulation.world();
-        ledger.hold(Rule::OneWriter, before <= Some(self.epoch), || {
+        ledger.check(Invariant::OneWriter, before <= Some(self.epoch), || {
             format!("epoch {} changes {} after epoch {before:?}", self.epoch, path.display())
         });
-        ledger.hold(Rule::TargetWhole, bytes == source_text(0..bytes.len() as u64), || {
+        ledger.check(Invariant::TargetWhole, bytes == source_text(0..bytes.len() as u64), || {
             format!("{} has {:?}", path.display(), String::from_utf8_lossy(&bytes))
         });
         Ok(())

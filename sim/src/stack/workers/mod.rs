@@ -7,13 +7,13 @@ use super::{
     etcd::logins::usual_login,
     programs::{self, Clock},
 };
-use crate::oracle::Rule;
+use crate::oracle::Invariant;
 use files::{SharedFiles, source_text};
 use quorate_core::random::Rng;
 use quorate_net::{
     Client, ClientOptions, Credentials,
     rt::{Duration, Notify, lock, random, spawn, timeout},
-    worker::{self, FullMigration, FullWorkerError, Migration, Position, Record, Target, Unit, WorkerError},
+    worker::{self, Migration, Position, Record, SkippableMigration, Target, Unit, UnitError, WorkerError},
 };
 use quorate_proto::v1::{self as pb, change_sources_request::Change, source_config::Upstream};
 use std::{path::Path, sync::Arc};
@@ -67,7 +67,7 @@ impl Simulation {
         let copier = Copier { simulation: self.clone(), client };
         let takes_orders = number < self.world().settings.new_workers;
         let ended = if takes_orders {
-            worker::run_full(&masters, registration, copier, leave.notified()).await
+            worker::run_skippable(&masters, registration, copier, leave.notified()).await
         } else {
             worker::run(&masters, registration, copier, leave.notified()).await
         };
@@ -126,9 +126,9 @@ fn check_refusal(unit: &Unit, files: &SharedFiles, has_claimed: bool, why: &str)
     let is_fenced = !is_taken && owner.is_some_and(|owner| owner.epoch > unit.work.epoch);
 
     let mut world = files.simulation.world();
-    world
-        .ledger
-        .hold(Rule::TargetWhole, is_taken || is_fenced, || format!("{:?} cannot go on: {why}", unit.work));
+    world.ledger.check(Invariant::TargetWhole, is_taken || is_fenced, || {
+        format!("{:?} cannot go on: {why}", unit.work)
+    });
     if is_fenced { "a target has fenced a worker" } else { "a target was refused" }
 }
 
@@ -151,8 +151,8 @@ fn claim_copies(unit: &Unit, subtask: &pb::Subtask, files: &SharedFiles) {
 }
 
 /// No write of this worker is rejected, so it never gets an order.
-impl FullMigration for Copier {
-    async fn run(&self, unit: Unit) -> Result<(), FullWorkerError> {
+impl SkippableMigration for Copier {
+    async fn run(&self, unit: Unit) -> Result<(), UnitError> {
         Ok(Migration::run(self, unit).await?)
     }
 }

@@ -13,7 +13,7 @@ use crate::{
         random::{again, within},
         time::MILLISECOND,
     },
-    oracle::{Ledger, Rule},
+    oracle::{Invariant, Ledger},
     plan::ElectionStep,
 };
 use core::time::Duration;
@@ -240,7 +240,7 @@ impl Election {
 
     fn shown(&mut self, ledger: &mut Ledger, revision: i64, key: Option<&KeyValue>) {
         let deposed = key.filter(|it| it.version > 1 && !self.judged.contains(&it.create_revision));
-        ledger.hold(Rule::LeaderKeyKept, deposed.is_none(), || {
+        ledger.check(Invariant::LeaderKeyKept, deposed.is_none(), || {
             format!("{deposed:?} is deposed, and nobody has read it before")
         });
         if revision > self.newest.0 {
@@ -314,9 +314,11 @@ impl Election {
                 Output::Watch(from) => process.watch = Some((from, process.oracle.key().cloned())),
                 Output::AfterElected(reign) => {
                     let is_new = self.tokens.insert(reign.token);
-                    ledger.hold(Rule::ReignFenced, is_new, || format!("{reign:?} has the token of another"));
+                    ledger.check(Invariant::ReignFenced, is_new, || {
+                        format!("{reign:?} has the token of another")
+                    });
                     let rival = self.acting().find(|_| !process.oracle.has_stood && !self.is_tampered);
-                    ledger.hold(Rule::ActsAlone, rival.is_none(), || {
+                    ledger.check(Invariant::ActsAlone, rival.is_none(), || {
                         format!("{reign:?} begins at {now:?}, beside {rival:?}")
                     });
                 }
@@ -342,7 +344,7 @@ impl Election {
         match request {
             Request::Revoke(lease) => {
                 let robbed = self.acting().find(|it| it.lease == *lease);
-                ledger.hold(Rule::LeaderKeyKept, robbed.is_none(), || {
+                ledger.check(Invariant::LeaderKeyKept, robbed.is_none(), || {
                     format!("another process revokes the lease of {robbed:?}")
                 });
             }

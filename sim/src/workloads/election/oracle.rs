@@ -1,7 +1,7 @@
 //! Checks the invariants of one candidate from its inputs and outputs. All times are on the candidate's
 //! clock.
 
-use crate::oracle::{Ledger, Rule};
+use crate::oracle::{Invariant, Ledger};
 use core::time::Duration;
 use prost::Message as _;
 use quorate_core::{
@@ -176,38 +176,46 @@ impl CandidateOracle {
 
     pub(super) fn output(&mut self, ledger: &mut Ledger, checker: &dyn LeadershipChecker, output: &Output) {
         let mut hold = |rule, holds, own: &Self| {
-            _ = ledger.hold(rule, holds, || format!("{output:?} comes from {own:?}"));
+            _ = ledger.check(rule, holds, || format!("{output:?} comes from {own:?}"));
         };
         match output {
             Output::Ask(number, request) => {
                 match request {
                     Request::Grant(_) => {
-                        hold(Rule::ReignsCalm, self.wants(checker) && self.rests_until <= self.now, self);
+                        hold(
+                            Invariant::ReignsCalm,
+                            self.wants(checker) && self.rests_until <= self.now,
+                            self,
+                        );
                         self.has_stood = false;
                     }
                     Request::KeepAlive(_) => {
-                        hold(Rule::SomebodyLeads, self.reign.is_some() && !self.is_told, self);
+                        hold(Invariant::SomebodyLeads, self.reign.is_some() && !self.is_told, self);
                     }
                     Request::Revoke(lease) => {
-                        hold(Rule::CallbacksInOrder, self.reign.is_none(), self);
-                        hold(Rule::LeaderKeyKept, *lease == self.lease || self.wants(checker), self);
+                        hold(Invariant::CallbacksInOrder, self.reign.is_none(), self);
+                        hold(Invariant::LeaderKeyKept, *lease == self.lease || self.wants(checker), self);
                         self.is_current = false;
                     }
                     Request::Txn(txn) if deposes(txn) => {
                         let is_invalid =
                             self.holder().is_some_and(|(_, member)| !checker.is_valid_leader(&member));
-                        hold(Rule::LeaderKeyKept, is_invalid && self.wants(checker), self);
+                        hold(Invariant::LeaderKeyKept, is_invalid && self.wants(checker), self);
                     }
                     Request::Txn(_) => {}
                 }
                 self.open = Some((*number, request.clone(), self.now));
             }
-            Output::Watch(from) => hold(Rule::WatcherWakes, self.fresh.take() == Some(from - 1), self),
+            Output::Watch(from) => hold(Invariant::WatcherWakes, self.fresh.take() == Some(from - 1), self),
             Output::AfterElected(reign) => {
-                hold(Rule::ActsAlone, self.has_key() && self.has_time(), self);
-                hold(Rule::ReignFenced, self.key().is_some_and(|key| key.mod_revision == reign.token), self);
-                hold(Rule::CallbacksInOrder, self.reign.is_none() && self.wants(checker), self);
-                hold(Rule::ReignsCalm, self.calm() <= self.now, self);
+                hold(Invariant::ActsAlone, self.has_key() && self.has_time(), self);
+                hold(
+                    Invariant::ReignFenced,
+                    self.key().is_some_and(|key| key.mod_revision == reign.token),
+                    self,
+                );
+                hold(Invariant::CallbacksInOrder, self.reign.is_none() && self.wants(checker), self);
+                hold(Invariant::ReignsCalm, self.calm() <= self.now, self);
                 self.reign = Some(reign.token);
                 self.is_told = false;
                 self.has_lost = false;
@@ -215,8 +223,12 @@ impl CandidateOracle {
             }
             Output::BeforeTransfer => {
                 // Its work may have stopped by itself in the same step.
-                hold(Rule::CallbacksInOrder, !self.is_told, self);
-                hold(Rule::SomebodyLeads, self.has_lost || !self.has_time() || !self.wants(checker), self);
+                hold(Invariant::CallbacksInOrder, !self.is_told, self);
+                hold(
+                    Invariant::SomebodyLeads,
+                    self.has_lost || !self.has_time() || !self.wants(checker),
+                    self,
+                );
                 self.is_told = self.reign.is_some();
                 self.open = None;
             }
@@ -229,7 +241,7 @@ impl CandidateOracle {
                     self.rests_until = self.asks_by;
                 }
             }
-            Output::Done => hold(Rule::CallbacksInOrder, self.is_stopping && self.reign.is_none(), self),
+            Output::Done => hold(Invariant::CallbacksInOrder, self.is_stopping && self.reign.is_none(), self),
         }
     }
 
@@ -240,10 +252,11 @@ impl CandidateOracle {
         checker: &dyn LeadershipChecker,
     ) {
         self.knows_leader(ledger, watcher);
-        let mut hold = |rule, holds, what: &str| _ = ledger.hold(rule, holds, || format!("{what}: {self:?}"));
-        hold(Rule::WatcherWakes, self.fresh.is_none(), "it has read, and does not watch");
+        let mut hold =
+            |rule, holds, what: &str| _ = ledger.check(rule, holds, || format!("{what}: {self:?}"));
+        hold(Invariant::WatcherWakes, self.fresh.is_none(), "it has read, and does not watch");
         hold(
-            Rule::ActsAlone,
+            Invariant::ActsAlone,
             watcher.reign().is_none_or(|it| it.until <= self.confirmed),
             "it relies on more than was confirmed",
         );
@@ -254,10 +267,10 @@ impl CandidateOracle {
         if self.reign.is_some() {
             let is_woken = watcher.next_deadline().is_some_and(|at| at + self.config.grace <= self.confirmed);
             let may_lead = self.has_time() && !self.has_lost && self.wants(checker);
-            hold(Rule::CallbacksInOrder, is_woken && may_lead, "its work is not told to stop in time");
-            return hold(Rule::SomebodyLeads, self.now < asks_by, "it does not renew");
+            hold(Invariant::CallbacksInOrder, is_woken && may_lead, "its work is not told to stop in time");
+            return hold(Invariant::SomebodyLeads, self.now < asks_by, "it does not renew");
         }
-        hold(Rule::WatcherWakes, self.now < asks_by, "it does not read again");
+        hold(Invariant::WatcherWakes, self.now < asks_by, "it does not read again");
         let campaigns = self.wants(checker) && self.rests_until.max(self.calm()) <= self.now;
         let has_to_act = match self.holder() {
             None => self.is_current && campaigns,
@@ -268,7 +281,7 @@ impl CandidateOracle {
             }
         };
         hold(
-            Rule::SomebodyLeads,
+            Invariant::SomebodyLeads,
             !has_to_act || self.open.is_some(),
             "it waits, although it could make way for a leader",
         );
@@ -281,8 +294,10 @@ impl CandidateOracle {
                 .map(|(key, _)| (key.create_revision, false)),
         };
         let said = watcher.leader(self.now);
-        ledger.hold(Rule::LeaderNamed, said.as_ref().map(|it| (it.token, it.is_local)) == known, || {
-            format!("the leader is said to be {said:?}, and not {known:?}, by {self:?}")
-        });
+        ledger.check(
+            Invariant::LeaderNamed,
+            said.as_ref().map(|it| (it.token, it.is_local)) == known,
+            || format!("the leader is said to be {said:?}, and not {known:?}, by {self:?}"),
+        );
     }
 }

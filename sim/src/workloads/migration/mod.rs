@@ -10,19 +10,19 @@ mod orders;
 
 use crate::{
     common::{
-        outline,
         random::{again, within},
         time::MILLISECOND,
+        v1_form,
         wire::{Answer, Request},
     },
-    oracle::{Ledger, Rule},
+    oracle::{Invariant, Ledger},
     plan::MigrationStep,
 };
 use oracle::WorkerOracle;
 use orders::Orders;
 use quorate_core::{
     agent::worker::{
-        FullWorkerInput, FullWorkerOutput, UnitEnd, UnitId, Work, Worker, WorkerInput, WorkerOutput,
+        MigrationWorkerInput, MigrationWorkerOutput, UnitEnd, UnitId, Work, Worker, WorkerInput, WorkerOutput,
     },
     limits::WORKER_STOP_MS,
     types::Time,
@@ -76,7 +76,7 @@ impl Unit {
     }
 
     /// Some units report only a text, as those of version 0.3.0 do.
-    fn progress(&mut self, unit: UnitId) -> FullWorkerInput {
+    fn progress(&mut self, unit: UnitId) -> MigrationWorkerInput {
         self.has_reported = true;
         let text = self.line.to_string();
         let loaded = self.load == 0;
@@ -95,7 +95,7 @@ impl Unit {
             load.total = load.rows + self.load;
             load.rate = 1_000 / WRITE_MS;
         }
-        FullWorkerInput::Progress { unit, measured, text, loaded }
+        MigrationWorkerInput::Progress { unit, measured, text, loaded }
     }
 }
 
@@ -116,17 +116,19 @@ impl Process {
     /// Its worker makes the request with this number, at this time.
     fn asks(&mut self, ledger: &mut Ledger, (number, now): (u64, Time), request: Request) {
         let ask = match &request {
-            Request::Released(ask) => Some(ask.clone()),
-            Request::Added(added) => outline::of_request(added).body,
+            Request::V1(ask) => Some(ask.clone()),
+            Request::V2(added) => v1_form::of_request(added).body,
         };
         let gives_up = match &ask {
             Some(Ask::WorkerHeartbeat(beat)) => beat.released != 0,
             other => matches!(other, Some(Ask::LeaveWorker(_))),
         };
         let writer = self.units.values().find(|it| gives_up && it.target().is_some());
-        ledger.hold(Rule::OneWriter, writer.is_none(), || format!("{ask:?} is sent while {writer:?} runs"));
+        ledger.check(Invariant::OneWriter, writer.is_none(), || {
+            format!("{ask:?} is sent while {writer:?} runs")
+        });
 
-        if let Request::Added(added) = &request
+        if let Request::V2(added) = &request
             && let Some(v2::added_request::Body::WorkerHeartbeat(beat)) = &added.body
         {
             beat.progress.iter().for_each(|progress| self.oracle.reports(ledger, progress, &self.units));
@@ -185,7 +187,7 @@ impl Migration {
                 let process = self.processes.entry(client).or_insert_with(|| {
                     self.luck ^= u64::from(luck);
                     let takes_orders = name < self.new_workers;
-                    let program = if takes_orders { Worker::full } else { Worker::new };
+                    let program = if takes_orders { Worker::start } else { Worker::new };
                     Process {
                         worker: program(registration, self.now),
                         units: BTreeMap::new(),
@@ -205,7 +207,7 @@ impl Migration {
                 it.leaves = true;
                 None
             }),
-            step => operator::request(step, luck).map(Request::Released),
+            step => operator::request(step, luck).map(Request::V1),
         }
     }
 
@@ -219,7 +221,7 @@ impl Migration {
         let tail = if process.takes_orders { answer.tail.as_ref() } else { None };
         process.oracle.answered(number, body, tail.map_or(&[], |tail| &tail.orders));
         let input = if process.takes_orders {
-            FullWorkerInput::Answer(number, Some(Box::new(answer.clone().into_full())))
+            MigrationWorkerInput::Answer(number, Some(Box::new(answer.clone().into_reply())))
         } else {
             WorkerInput::Answer(number, Some(Box::new(body.clone()))).into()
         };
@@ -252,13 +254,13 @@ impl Migration {
     }
 
     /// A unit writes a line, and may end.
-    fn work(&mut self, ledger: &mut Ledger, client: u8, id: UnitId) -> Option<FullWorkerInput> {
+    fn work(&mut self, ledger: &mut Ledger, client: u8, id: UnitId) -> Option<MigrationWorkerInput> {
         let now = self.now;
         let fate = self.draw(59);
         let process = self.processes.get_mut(&client)?;
         let leased_until = process.oracle.leased_until;
         let unit = process.units.get_mut(&id)?;
-        ledger.hold(Rule::WorkerFenced, now.0 <= leased_until.0 + WORKER_STOP_MS * MILLISECOND, || {
+        ledger.check(Invariant::WorkerFenced, now.0 <= leased_until.0 + WORKER_STOP_MS * MILLISECOND, || {
             format!(
                 "client {client} runs {:?} at {now:?}, and its lease has ended at {leased_until:?}",
                 unit.work
@@ -269,7 +271,7 @@ impl Migration {
         }
 
         if let Some(lines) = unit.target().map(|target| self.targets.entry(target).or_default()) {
-            ledger.hold(Rule::TargetWhole, lines.len() == unit.line, || {
+            ledger.check(Invariant::TargetWhole, lines.len() == unit.line, || {
                 format!("{:?} writes line {} to a target that has {lines:?}", unit.work, unit.line)
             });
             lines.push(unit.line);
@@ -296,7 +298,7 @@ impl Migration {
         // A unit with a database fences that before it ends.
         if unit.has_reported && unit.work.subtask.as_ref().is_some_and(|it| it.target.is_empty()) {
             let mut last = unit.progress(id);
-            if let FullWorkerInput::Progress { measured, .. } = &mut last {
+            if let MigrationWorkerInput::Progress { measured, .. } = &mut last {
                 measured.is_fenced = true;
                 self.step(ledger, client, last);
             }
@@ -309,7 +311,12 @@ impl Migration {
     }
 
     /// A unit comes to a line that its database rejects. It leaves the line out if its order says so, and fails otherwise.
-    fn meet_rejection(&mut self, ledger: &mut Ledger, client: u8, id: UnitId) -> Option<FullWorkerInput> {
+    fn meet_rejection(
+        &mut self,
+        ledger: &mut Ledger,
+        client: u8,
+        id: UnitId,
+    ) -> Option<MigrationWorkerInput> {
         let process = self.processes.get_mut(&client)?;
         let unit = process.units.get_mut(&id)?;
         let subtask = unit.work.subtask.clone()?;
@@ -342,37 +349,37 @@ impl Migration {
         }
 
         self.orders.failed(&subtask, unit.line);
-        Some(FullWorkerInput::FailedAtTransaction(id, error))
+        Some(MigrationWorkerInput::FailedAtTransaction(id, error))
     }
 
-    fn step(&mut self, ledger: &mut Ledger, client: u8, input: FullWorkerInput) {
+    fn step(&mut self, ledger: &mut Ledger, client: u8, input: MigrationWorkerInput) {
         let Some(mut process) = self.processes.remove(&client) else { return };
-        process.oracle.is_leaving |= matches!(input, FullWorkerInput::Released(WorkerInput::Leave));
-        process.worker.step_full(self.now, input);
+        process.oracle.is_leaving |= matches!(input, MigrationWorkerInput::Released(WorkerInput::Leave));
+        process.worker.process(self.now, input);
 
-        while let Some(output) = process.worker.poll_full() {
+        while let Some(output) = process.worker.next_output() {
             match output {
-                FullWorkerOutput::Released(WorkerOutput::Ask(number, ask)) => {
-                    process.asks(ledger, (number, self.now), Request::Released(*ask));
+                MigrationWorkerOutput::Released(WorkerOutput::Ask(number, ask)) => {
+                    process.asks(ledger, (number, self.now), Request::V1(*ask));
                 }
-                FullWorkerOutput::Ask(number, request) => {
-                    process.asks(ledger, (number, self.now), Request::Added(*request));
+                MigrationWorkerOutput::Ask(number, request) => {
+                    process.asks(ledger, (number, self.now), Request::V2(*request));
                 }
-                FullWorkerOutput::Released(WorkerOutput::Start(id, work)) => {
+                MigrationWorkerOutput::Released(WorkerOutput::Start(id, work)) => {
                     let unit = self.start(ledger, &process, *work, None);
                     process.units.insert(id, unit);
                 }
-                FullWorkerOutput::Start { unit: id, work, order, .. } => {
+                MigrationWorkerOutput::Start { unit: id, work, order, .. } => {
                     let unit = self.start(ledger, &process, *work, Some(*order));
                     process.units.insert(id, unit);
                 }
-                FullWorkerOutput::Released(WorkerOutput::Stop(id)) => {
+                MigrationWorkerOutput::Released(WorkerOutput::Stop(id)) => {
                     let ends = Time(
                         self.now.0 + STOP_MS[self.draw(STOP_MS.len() as u64 - 1) as usize] * MILLISECOND,
                     );
                     process.units.entry(id).and_modify(|unit| unit.ends = Some(ends));
                 }
-                FullWorkerOutput::Released(WorkerOutput::Abort(_) | WorkerOutput::Done(_)) => return,
+                MigrationWorkerOutput::Released(WorkerOutput::Abort(_) | WorkerOutput::Done(_)) => return,
                 other => unreachable!("the simulator does not carry out {other:?}"),
             }
         }
@@ -387,7 +394,7 @@ impl Migration {
             let is_loaded = self.loaded.contains(&(subtask.source.clone(), subtask.serial));
             let skips_load =
                 subtask.mode() != pb::TaskMode::Incremental && !subtask.is_loading() && !is_loaded;
-            ledger.hold(Rule::TargetWhole, !skips_load || self.is_inherited, || {
+            ledger.check(Invariant::TargetWhole, !skips_load || self.is_inherited, || {
                 format!("{work:?} begins without its load")
             });
 
@@ -395,7 +402,8 @@ impl Migration {
             let of_source = if is_file { String::new() } else { operator::password(&subtask.source) };
             let has_its_password =
                 work.target_password == operator::password(&subtask.config) && work.password == of_source;
-            ledger.hold(Rule::WorkerObeys, has_its_password, || format!("{work:?} has another password"));
+            ledger
+                .check(Invariant::WorkerObeys, has_its_password, || format!("{work:?} has another password"));
         }
 
         let load = work.subtask.as_ref().filter(|it| it.is_loading()).map_or(0, |_| 1 + self.draw(12));
@@ -405,7 +413,7 @@ impl Migration {
         let rival = others.filter(|it| it.target().is_some_and(|(source, _)| source == target.0));
         let rival = rival.chain(own.units.values().filter(|it| it.target().as_ref() == Some(&target))).next();
         let epoch = self.epochs.entry(target.0.clone()).or_default();
-        ledger.hold(Rule::OneWriter, rival.is_none() && *epoch <= unit.work.epoch, || {
+        ledger.check(Invariant::OneWriter, rival.is_none() && *epoch <= unit.work.epoch, || {
             format!("{:?} begins after epoch {epoch}, and beside {rival:?}", unit.work)
         });
         *epoch = unit.work.epoch;

@@ -3,7 +3,7 @@
 use super::Unit;
 use crate::{
     common::time::MILLISECOND,
-    oracle::{Ledger, Rule},
+    oracle::{Invariant, Ledger},
 };
 use pb::{Stage, client_reply::Body};
 use quorate_core::{
@@ -106,7 +106,7 @@ impl WorkerOracle {
     }
 
     pub(super) fn starts(&self, ledger: &mut Ledger, now: Time, work: &Work) {
-        ledger.hold(Rule::WorkerObeys, self.wants(now, &identity_of(work)), || {
+        ledger.check(Invariant::WorkerObeys, self.wants(now, &identity_of(work)), || {
             format!("{work:?} begins at {now:?}: {self:?}")
         });
     }
@@ -122,7 +122,7 @@ impl WorkerOracle {
         let runs = units.values().any(|unit| is_it(&identity_of(&unit.work)));
         let is_to_run = self.told.iter().any(|(identity, told)| is_it(identity) && told.runs);
 
-        ledger.hold(Rule::WorkerObeys, progress.paused.is_none() || !(runs || is_to_run), || {
+        ledger.check(Invariant::WorkerObeys, progress.paused.is_none() || !(runs || is_to_run), || {
             format!("{progress:?} is reported of a unit that runs, or is to: {self:?}")
         });
     }
@@ -136,7 +136,7 @@ impl WorkerOracle {
             is_calm && self.wants(now, it) && units.values().all(|unit| identity_of(&unit.work) != **it)
         };
         let missing = self.told.keys().find(is_missing);
-        ledger.hold(Rule::WorkerObeys, unwanted.is_none() && missing.is_none(), || {
+        ledger.check(Invariant::WorkerObeys, unwanted.is_none() && missing.is_none(), || {
             format!("at {now:?}, {unwanted:?} goes on, and {missing:?} does not run: {self:?}")
         });
     }

@@ -1,7 +1,7 @@
 //! Checks what workers skip against the operators' orders, using only the operators' requests and their
 //! responses.
 
-use crate::oracle::{AddedRule, Ledger, reading::refusal};
+use crate::oracle::{Invariant, Ledger, reading::refusal};
 use quorate_proto::{v1 as pb, v2};
 use std::collections::BTreeMap;
 
@@ -53,7 +53,7 @@ impl Orders {
             None => {
                 let pauses = self.pauses.entry(content.0).or_default();
                 pauses.acknowledged += 1;
-                ledger.hold_added(AddedRule::OrderKept, pauses.acknowledged <= pauses.failed, || {
+                ledger.check(Invariant::OrderKept, pauses.acknowledged <= pauses.failed, || {
                     format!("{skip:?} is acknowledged; at that position: {pauses:?}")
                 });
             }
@@ -61,7 +61,7 @@ impl Orders {
             Some(pb::RefusalCode::Precondition | pb::RefusalCode::NotFound) => {
                 let uses = self.uses.entry(content).or_default();
                 uses.standing -= 1;
-                ledger.hold_added(AddedRule::SkipOrdered, uses.obeyed <= uses.standing, || {
+                ledger.check(Invariant::SkipOrdered, uses.obeyed <= uses.standing, || {
                     format!("{skip:?} is refused, and a worker has obeyed it: {uses:?}")
                 });
             }
@@ -86,7 +86,7 @@ impl Orders {
         let uses = self.uses.entry(content).or_default();
 
         uses.obeyed += 1;
-        ledger.hold_added(AddedRule::SkipOrdered, uses.obeyed <= uses.standing, || {
+        ledger.check(Invariant::SkipOrdered, uses.obeyed <= uses.standing, || {
             format!("task {} on {} obeys {order:?}; of such orders: {uses:?}", subtask.task, subtask.source)
         });
     }

@@ -11,7 +11,7 @@ pub use participants::Participants;
 
 use crate::{
     common::fixtures::TEXT_BYTES,
-    oracle::{Ledger, Rule},
+    oracle::{Invariant, Ledger},
     workloads::{election::Election, migration::Migration},
 };
 use quorate_core::level::TIMESTAMPS_LEVEL;
@@ -165,7 +165,7 @@ impl Rows {
             Body::AllocateIds(reply) => {
                 let (first, end) = (reply.first, reply.first + u64::from(reply.count));
                 let other = self.ids.range(..end).next_back().filter(|(_, other)| **other > first);
-                ledger.hold(Rule::IdOnce, (other.is_none() || self.ids_forgotten) && first > 0, || {
+                ledger.check(Invariant::IdOnce, (other.is_none() || self.ids_forgotten) && first > 0, || {
                     format!("{first} to {end} are given, and {other:?} were given before")
                 });
                 self.ids.insert(first, end);
@@ -193,9 +193,11 @@ impl Rows {
                 for segment in &reply.segments {
                     let open = segment.state() != SegmentState::Flushed;
                     let written = self.segments.get(&segment.id);
-                    ledger.hold(Rule::SegmentClosed, open || written.is_none_or(|it| it.closed), || {
-                        format!("segment {} is flushed, and nobody was told to", segment.id)
-                    });
+                    ledger.check(
+                        Invariant::SegmentClosed,
+                        open || written.is_none_or(|it| it.closed),
+                        || format!("segment {} is flushed, and nobody was told to", segment.id),
+                    );
                 }
             }
             _ => {}
@@ -216,10 +218,10 @@ impl Rows {
             let segment = self.segments.entry(room.segment).or_default();
             segment.rows.push((at, room.rows));
             let rows: u64 = segment.rows.iter().map(|(_, rows)| rows).sum();
-            ledger.hold(Rule::SegmentFull, rows <= rooms.segment_rows, || {
+            ledger.check(Invariant::SegmentFull, rows <= rooms.segment_rows, || {
                 format!("segment {} has {rows} rows; at most {} fit", room.segment, rooms.segment_rows)
             });
-            ledger.hold(Rule::SegmentClosed, !segment.closed, || {
+            ledger.check(Invariant::SegmentClosed, !segment.closed, || {
                 format!("{} rows come to segment {}, which is being flushed", room.rows, room.segment)
             });
         }

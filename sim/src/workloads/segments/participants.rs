@@ -4,7 +4,7 @@
 use super::{Rooms, Rows};
 use crate::{
     common::fixtures::{SEGMENT_BYTES, UNREACHED},
-    oracle::{Ledger, Rule},
+    oracle::{Invariant, Ledger},
     plan::Step,
 };
 use quorate_core::{
@@ -128,7 +128,7 @@ impl Participants {
         let Some(process) = &mut agent.process else { return };
         for Batch { hold, rooms, timestamp } in process.due.drain(..) {
             if timestamp < rooms.expires && process.ticker.is_leased(agent.sent) {
-                ledger.hold(Rule::TickTrue, timestamp >= self.told || self.forgotten, || {
+                ledger.check(Invariant::TickTrue, timestamp >= self.told || self.forgotten, || {
                     format!("{client} writes rows at {timestamp}, behind the tick {}", self.told)
                 });
                 self.log.write(ledger, &rooms, timestamp);
@@ -184,7 +184,7 @@ impl Participants {
         for proxy in self.processes().filter(|it| it.registered.role() == ParticipantRole::Proxy) {
             let pb::TickRequest { participant, tick } = proxy.ticker.request();
             let leased = proxy.ticker.is_leased(Time(ledger.time)) && !self.forgotten;
-            ledger.hold(Rule::TickTrue, !leased || self.told <= tick, || {
+            ledger.check(Invariant::TickTrue, !leased || self.told <= tick, || {
                 format!("proxy {participant} holds its lease and is at {tick}, behind the tick {}", self.told)
             });
         }

@@ -7,7 +7,7 @@ use super::{
     reader::Servers,
     world::{CHANNELS, COLLECTION},
 };
-use crate::oracle::AddedRule;
+use crate::oracle::Invariant;
 use quorate_core::routes::Routes;
 use quorate_proto::v2;
 use std::collections::{BTreeSet, VecDeque};
@@ -44,7 +44,7 @@ impl Auditor {
         if let Some(participant) = context.world.exposed.take().filter(|_| context.one_in(3)) {
             return remove(context.world, participant);
         }
-        Next::added(Routes::new(COLLECTION.to_owned()).request())
+        Next::v2(Routes::new(COLLECTION.to_owned()).request())
     }
 
     /// Complete routes name the segment of every acknowledged row, even if nobody serves that yet.
@@ -60,7 +60,7 @@ impl Auditor {
                 world.acknowledged_in(channel).filter(|batch| !world.ended.contains(&batch.segment));
             let wrong = kept
                 .find(|batch| routed.contains(&batch.segment) == routes.is_at_writer(route, batch.segment));
-            context.ledger.hold_added(AddedRule::ReadWhole, wrong.is_none(), || {
+            context.ledger.check(Invariant::ReadWhole, wrong.is_none(), || {
                 format!("{wrong:?} is not exactly once in the routes of version {}", routes.version())
             });
         }
@@ -87,7 +87,7 @@ impl Auditor {
                 && routes.is_at_writer(route, batch.segment)
                 && !held.contains(&batch.number)
         });
-        context.ledger.hold_added(AddedRule::ReadWhole, missing.is_none(), || {
+        context.ledger.check(Invariant::ReadWhole, missing.is_none(), || {
             format!(
                 "the owner of channel {channel} accepts routes of version {}, and lacks {missing:?}",
                 routes.version()

@@ -1,14 +1,14 @@
 //! The part of the keeper that replaces and deletes flushed segments. At times it writes a faulty file, or names a location that is taken.
 
 use super::{
-    process::{Context, Next, Reply, added},
+    process::{Context, Next, Reply, v2_body},
     world::World,
 };
 use crate::common::wire::Request;
 use pb::{RefusalCode, SegmentState, client_request::Body as Ask};
 use quorate_proto::{
     message, v1 as pb,
-    v2::{self, added_request::Body as Added},
+    v2::{self, added_request::Body as AskV2},
 };
 
 const SEGMENT_ROWS: u64 = 65;
@@ -22,7 +22,7 @@ pub(super) struct Compactor {
 }
 
 fn replace(segments: &[pb::Segment], location: String, verified: bool) -> Next {
-    Next::added(message!(v2::ReplaceSegmentsRequest {
+    Next::v2(message!(v2::ReplaceSegmentsRequest {
         segments: segments.iter().map(|segment| segment.id).collect(),
         rows: segments.iter().map(|segment| segment.rows).sum(),
         location: location,
@@ -56,7 +56,7 @@ impl Compactor {
         let mut batches = Vec::new();
         for segment in &chosen {
             let Some(location) = context.world.locations.get(&segment.id) else {
-                return Some(Next::added(message!(v2::GetSegmentRequest { id: segment.id })));
+                return Some(Next::v2(message!(v2::GetSegmentRequest { id: segment.id })));
             };
             batches.extend(context.world.storage.get(location)?);
         }
@@ -83,20 +83,20 @@ impl Compactor {
         let location = context.world.locations.get(&id)?.clone();
 
         context.world.give_up(&location);
-        Some(Next::added(message!(v2::DeleteSegmentRequest { id: id })))
+        Some(Next::v2(message!(v2::DeleteSegmentRequest { id: id })))
     }
 
     /// Takes what concerns it from an answer to the keeper.
     pub(super) fn answered(&mut self, world: &mut World, asked: &Request, reply: &Reply) {
-        match (asked, added(asked)) {
-            (Request::Released(Ask::ListSegments(_)), _) => {
+        match (asked, v2_body(asked)) {
+            (Request::V1(Ask::ListSegments(_)), _) => {
                 self.flushed = reply.to_released::<pb::ListSegmentsRequest>().unwrap_or_default().segments;
                 self.flushed.retain(|segment| segment.state() == SegmentState::Flushed);
             }
-            (_, Some(Added::GetSegment(ask))) => {
+            (_, Some(AskV2::GetSegment(ask))) => {
                 world.locations.extend(reply.to::<v2::GetSegmentRequest>().map(|it| (ask.id, it.location)));
             }
-            (_, Some(Added::ReplaceSegments(ask))) if world.is_faulty(&ask.location) => {
+            (_, Some(AskV2::ReplaceSegments(ask))) if world.is_faulty(&ask.location) => {
                 self.faulty = reply.to::<v2::ReplaceSegmentsRequest>();
                 match &self.faulty {
                     Some(segment) => _ = world.locations.insert(segment.id, ask.location.clone()),
@@ -104,7 +104,7 @@ impl Compactor {
                     None => world.mend(),
                 }
             }
-            (_, Some(Added::DeleteSegment(ask))) if self.faulty_segment() == Some(ask.id) => {
+            (_, Some(AskV2::DeleteSegment(ask))) if self.faulty_segment() == Some(ask.id) => {
                 let is_answered = reply.to::<v2::DeleteSegmentRequest>().is_some()
                     || reply.is_refused(RefusalCode::Precondition);
                 world.is_deleting_faulty &= !is_answered;

@@ -3,14 +3,14 @@
 
 use super::{
     compactor::Compactor,
-    process::{Context, Next, Reply, added},
+    process::{Context, Next, Reply, v2_body},
     world::{CHANNELS, COLLECTION, TENANT, World},
 };
-use crate::{common::wire::Request, oracle::AddedRule, workloads::segments::Rows};
+use crate::{common::wire::Request, oracle::Invariant, workloads::segments::Rows};
 use pb::{RefusalCode, client_request::Body as Ask};
 use quorate_proto::{
     message, v1 as pb,
-    v2::{self, added_request::Body as Added},
+    v2::{self, added_request::Body as AskV2},
 };
 use std::collections::{BTreeMap, VecDeque};
 
@@ -30,7 +30,7 @@ pub(super) struct Keeper {
 
 pub(super) fn load(world: &World, replicas: u32) -> Next {
     let tenant = if world.temper.has_tenant { TENANT } else { "" };
-    Next::added(message!(v2::LoadRequest {
+    Next::v2(message!(v2::LoadRequest {
         collection: COLLECTION.to_owned(),
         replicas: replicas,
         tenant: tenant.to_owned()
@@ -39,7 +39,7 @@ pub(super) fn load(world: &World, replicas: u32) -> Next {
 
 pub(super) fn release(world: &mut World) -> Next {
     world.was_released = true;
-    Next::added(message!(v2::ReleaseRequest { collection: COLLECTION.to_owned() }))
+    Next::v2(message!(v2::ReleaseRequest { collection: COLLECTION.to_owned() }))
 }
 
 pub(super) fn remove(world: &mut World, id: u64) -> Next {
@@ -52,11 +52,11 @@ fn seal() -> Next {
 }
 
 fn drain(participant: u64, undo: bool) -> Next {
-    Next::added(message!(v2::DrainQueryNodeRequest { participant: participant, undo: undo }))
+    Next::v2(message!(v2::DrainQueryNodeRequest { participant: participant, undo: undo }))
 }
 
 fn describe(partition: &str) -> Next {
-    Next::added(message!(v2::DescribePartitionRequest {
+    Next::v2(message!(v2::DescribePartitionRequest {
         collection: COLLECTION.to_owned(),
         name: partition.to_owned()
     }))
@@ -105,7 +105,7 @@ impl Keeper {
             interval_ms: interval_ms,
             reservation_ms: context.draws.range(500, 800)
         });
-        self.queue.push_back(Next::added(message!(v2::ConfigureTicksRequest { settings: Some(settings) })));
+        self.queue.push_back(Next::v2(message!(v2::ConfigureTicksRequest { settings: Some(settings) })));
         self.queue.push_back(tenant());
 
         if !context.one_in(4) {
@@ -120,9 +120,9 @@ impl Keeper {
             12..20 => return self.compactor.compact(context),
             20..26 => {
                 let after = context.draws.range(0, 1);
-                Next::added(message!(v2::ListGarbageRequest { after: after, limit: 2 }))
+                Next::v2(message!(v2::ListGarbageRequest { after: after, limit: 2 }))
             }
-            26..30 => Next::added(v2::ListQueryNodesRequest::default()),
+            26..30 => Next::v2(v2::ListQueryNodesRequest::default()),
             30..33 => {
                 let replicas = if context.one_in(3) {
                     context.draws.range(1, 2) as u32
@@ -142,8 +142,8 @@ impl Keeper {
                 remove(context.world, id)
             }
             37 => describe("_default"),
-            38 => Next::added(message!(v2::ListChannelsRequest { after: 1 })),
-            _ => Next::added(v2::GetTicksRequest::default()),
+            38 => Next::v2(message!(v2::ListChannelsRequest { after: 1 })),
+            _ => Next::v2(v2::GetTicksRequest::default()),
         })
     }
 
@@ -151,23 +151,21 @@ impl Keeper {
         let is_closing = context.world.is_closing;
         self.compactor.answered(context.world, asked, reply);
 
-        match (asked, added(asked)) {
-            (Request::Released(Ask::CreateCollection(_)), _)
-                if reply.is_refused(RefusalCode::AlreadyExists) =>
-            {
+        match (asked, v2_body(asked)) {
+            (Request::V1(Ask::CreateCollection(_)), _) if reply.is_refused(RefusalCode::AlreadyExists) => {
                 self.queue.push_back(Next::released(pb::GetCollectionRequest {
                     name: COLLECTION.to_owned(),
                     id: 0,
                 }));
             }
-            (Request::Released(Ask::CreateCollection(_) | Ask::GetCollection(_)), _) => {
+            (Request::V1(Ask::CreateCollection(_) | Ask::GetCollection(_)), _) => {
                 context.world.collection = reply.to_released::<pb::GetCollectionRequest>().map(|it| it.id);
             }
-            (_, Some(Added::ReplaceSegments(_))) if !is_closing => self.try_to_undo(context),
-            (_, Some(Added::ListGarbage(_))) => {
+            (_, Some(AskV2::ReplaceSegments(_))) if !is_closing => self.try_to_undo(context),
+            (_, Some(AskV2::ListGarbage(_))) => {
                 self.collect(context, reply.to::<v2::ListGarbageRequest>().unwrap_or_default());
             }
-            (_, Some(Added::ListQueryNodes(_))) => {
+            (_, Some(AskV2::ListQueryNodes(_))) => {
                 let Some(list) = reply.to::<v2::ListQueryNodesRequest>() else { return };
                 if is_closing {
                     self.await_places(context, &list);
@@ -177,12 +175,12 @@ impl Keeper {
                     self.queue.push_back(drain(node.participant, node.draining));
                 }
             }
-            (_, Some(Added::Describe(_))) if is_closing => {
+            (_, Some(AskV2::Describe(_))) if is_closing => {
                 if let Some(description) = reply.to::<v2::DescribePartitionRequest>() {
                     self.await_flush(context.world, &description);
                 }
             }
-            (_, Some(Added::ListChannels(_))) if is_closing => {
+            (_, Some(AskV2::ListChannels(_))) if is_closing => {
                 if let Some(list) = reply.to::<v2::ListChannelsRequest>() {
                     self.await_owners(context.world, &list);
                 }
@@ -198,12 +196,12 @@ impl Keeper {
         context.world.is_deleting_faulty = !context.world.temper.releases;
         let attempt = match context.world.temper.releases {
             true => release(context.world),
-            false => Next::added(message!(v2::DeleteSegmentRequest { id: id })),
+            false => Next::v2(message!(v2::DeleteSegmentRequest { id: id })),
         };
         self.queue.extend([
             attempt,
             Next::Wait(context.later(100, 500)),
-            Next::added(message!(v2::ListGarbageRequest { limit: 100 })),
+            Next::v2(message!(v2::ListGarbageRequest { limit: 100 })),
         ]);
     }
 
@@ -216,7 +214,7 @@ impl Keeper {
         }
 
         if !segments.is_empty() {
-            self.queue.push_back(Next::added(message!(v2::ForgetGarbageRequest { segments: segments })));
+            self.queue.push_back(Next::v2(message!(v2::ForgetGarbageRequest { segments: segments })));
         }
     }
 
@@ -228,7 +226,7 @@ impl Keeper {
             && description.replicas == world.temper.replicas
             && sums.oldest_unflushed == 0
         {
-            self.queue.push_back(Next::added(v2::ListChannelsRequest::default()));
+            self.queue.push_back(Next::v2(v2::ListChannelsRequest::default()));
         }
         self.is_served = sums.served == sums.flushed;
     }
@@ -242,7 +240,7 @@ impl Keeper {
 
         let is_even = owned.len() == world.writers.min(CHANNELS as usize) && !owned.contains_key(&0);
         if is_even && self.queue.is_empty() {
-            self.queue.push_back(Next::added(v2::ListQueryNodesRequest::default()));
+            self.queue.push_back(Next::v2(v2::ListQueryNodesRequest::default()));
         }
     }
 
@@ -267,7 +265,7 @@ impl Keeper {
 
         let holding = list.nodes.iter().filter(|node| node.segments > 0).count();
         let is_bounded = !world.temper.has_tenant || holding <= TENANT_NODES as usize;
-        context.ledger.hold_added(AddedRule::MemoryKept, is_bounded, || {
+        context.ledger.check(Invariant::MemoryKept, is_bounded, || {
             format!("the tenant has {TENANT_NODES} query nodes: {list:?}")
         });
         world.settled_at = Some(context.ledger.time);

@@ -11,9 +11,9 @@ use crate::{
 use pb::{ParticipantRole, RefusalCode, client_reply::Body, client_request::Body as Ask};
 use quorate_core::{random::Rng, ticker::Ticker, types::Time};
 use quorate_proto::{
-    calls::{AddedCall, Call},
+    calls::{Call, CallV2},
     message, v1 as pb,
-    v2::{self, added_request::Body as Added},
+    v2::{self, added_request::Body as AskV2},
 };
 
 /// Short, so that many leases end in one run.
@@ -59,17 +59,17 @@ pub(super) enum Next {
 
 impl Next {
     pub(super) fn released(request: impl Into<Ask>) -> Self {
-        Self::Ask(Box::new(Request::Released(request.into())))
+        Self::Ask(Box::new(Request::V1(request.into())))
     }
 
-    pub(super) fn added(request: impl Into<v2::AddedRequest>) -> Self {
-        Self::Ask(Box::new(Request::Added(request.into())))
+    pub(super) fn v2(request: impl Into<v2::AddedRequest>) -> Self {
+        Self::Ask(Box::new(Request::V2(request.into())))
     }
 }
 
 /// The request of `quorate.v2` in a request, if it is one.
-pub(super) fn added(request: &Request) -> Option<&Added> {
-    if let Request::Added(added) = request { added.body.as_ref() } else { None }
+pub(super) fn v2_body(request: &Request) -> Option<&AskV2> {
+    if let Request::V2(request) = request { request.body.as_ref() } else { None }
 }
 
 /// An answer as the client library hands it over.
@@ -77,7 +77,7 @@ pub(super) struct Reply(v2::FullReply);
 
 impl Reply {
     pub(super) fn of(answer: &Answer) -> Self {
-        Self(answer.clone().into_full())
+        Self(answer.clone().into_reply())
     }
 
     /// None came: the request may or may not have had its effect.
@@ -85,7 +85,7 @@ impl Reply {
         Self(v2::FullReply::default())
     }
 
-    pub(super) fn to<C: AddedCall>(&self) -> Option<C::Reply> {
+    pub(super) fn to<C: CallV2>(&self) -> Option<C::Reply> {
         C::reply(self.0.clone())
     }
 
@@ -126,7 +126,7 @@ impl Member {
 
     pub(super) fn join(context: &Context<'_>, role: ParticipantRole, memory_bytes: u64) -> Next {
         let name = format!("c{}", context.client);
-        Next::added(message!(v2::JoinRequest {
+        Next::v2(message!(v2::JoinRequest {
             role: role.into(),
             address: format!("{name}:1"),
             name: name,
@@ -144,18 +144,18 @@ impl Member {
     ) -> Option<v2::ParticipantHeartbeatReply> {
         let sent = Time(context.asked_at);
 
-        match added(asked)? {
-            Added::Join(_) => {
+        match v2_body(asked)? {
+            AskV2::Join(_) => {
                 let participant = reply.to::<v2::JoinRequest>()?;
                 context.world.participants.push(participant.id);
                 self.joined = Some((participant.id, Ticker::new(&participant, sent)));
                 None
             }
-            Added::ParticipantHeartbeat(_) if reply.is_refused(RefusalCode::NotFound) => {
+            AskV2::ParticipantHeartbeat(_) if reply.is_refused(RefusalCode::NotFound) => {
                 self.joined = None;
                 None
             }
-            Added::ParticipantHeartbeat(_) => {
+            AskV2::ParticipantHeartbeat(_) => {
                 let answer = reply.to::<v2::ParticipantHeartbeatRequest>()?;
                 let tick =
                     pb::TickReply { proxies_tick: answer.proxies_tick, writers_tick: 0, now: answer.now };

@@ -52,7 +52,7 @@ impl Proxy {
         };
         if context.now() >= self.member.beat_at {
             let tick = ticker.request().tick;
-            return Next::added(message!(v2::ParticipantHeartbeatRequest {
+            return Next::v2(message!(v2::ParticipantHeartbeatRequest {
                 participant: *participant,
                 tick: tick
             }));
@@ -103,14 +103,14 @@ impl Proxy {
         self.member.answered(context, asked, reply);
 
         match asked {
-            Request::Released(Ask::AssignSegments(ask)) => {
+            Request::V1(Ask::AssignSegments(ask)) => {
                 let Some(mut assigned) = reply.to_released::<pb::AssignSegmentsRequest>() else { return };
                 let rooms = assigned.assignments.swap_remove(0).rooms;
                 let channel = ask.demands[0].channel;
                 self.write =
                     Some(Write { channel, rooms, expires: assigned.expires, hold: None, stamped: None });
             }
-            Request::Released(Ask::AllocateTimestamps(_)) => {
+            Request::V1(Ask::AllocateTimestamps(_)) => {
                 let is_slow = context.one_in(6);
                 let due = context.later(0, if is_slow { 700 } else { 20 });
                 if is_slow && self.blocks {
@@ -123,7 +123,7 @@ impl Proxy {
                     write.stamped = Some((given.first, due));
                 }
             }
-            Request::Released(_) | Request::Added(_) => {}
+            Request::V1(_) | Request::V2(_) => {}
         }
     }
 }

@@ -9,7 +9,7 @@ use crate::{
         fixtures::{SEGMENT_BYTES, TEXT_BYTES},
         wire::Request,
     },
-    oracle::AddedRule,
+    oracle::Invariant,
 };
 use quorate_proto::{message, v1::ParticipantRole, v2};
 use std::collections::BTreeMap;
@@ -57,13 +57,13 @@ impl QueryNode {
         self.load_due(context, participant);
         if !self.done.loaded.is_empty() || !self.done.released.is_empty() {
             self.done.participant = participant;
-            return Next::added(core::mem::take(&mut self.done));
+            return Next::v2(core::mem::take(&mut self.done));
         }
 
         if context.now() < self.member.beat_at {
             return Next::Wait(self.member.beat_at);
         }
-        Next::added(message!(v2::ParticipantHeartbeatRequest { participant: participant }))
+        Next::v2(message!(v2::ParticipantHeartbeatRequest { participant: participant }))
     }
 
     fn load_due(&mut self, context: &mut Context<'_>, node: u64) {
@@ -82,7 +82,7 @@ impl QueryNode {
             self.segments.insert(segment, batches);
 
             let used: u64 = self.segments.values().map(|batches| bytes_of(batches)).sum();
-            context.ledger.hold_added(AddedRule::MemoryKept, used <= self.memory_bytes, || {
+            context.ledger.check(Invariant::MemoryKept, used <= self.memory_bytes, || {
                 format!(
                     "query node {node} has {} bytes, and holds {used} with segment {segment}",
                     self.memory_bytes

@@ -3,17 +3,17 @@
 //! storage.
 
 use super::{
-    process::{Context, Next, Reply, added},
+    process::{Context, Next, Reply, v2_body},
     query_node::QueryNode,
     world::{Batch, COLLECTION},
     writer::Writer,
 };
-use crate::{common::wire::Request, oracle::AddedRule};
+use crate::{common::wire::Request, oracle::Invariant};
 use pb::{RefusalCode, SegmentState, client_request::Body as Ask};
 use quorate_core::routes::Routes;
 use quorate_proto::{
     message, v1 as pb,
-    v2::{self, added_request::Body as Added},
+    v2::{self, added_request::Body as AskV2},
 };
 
 /// The processes that a reader can ask. Frozen ones answer too, with what they had.
@@ -78,11 +78,11 @@ impl Reader {
                 self.stage = Stage::Following;
                 let mut request = self.routes.request();
                 request.limit = if context.one_in(2) { 3 } else { 0 };
-                return Next::added(request);
+                return Next::v2(request);
             }
             Stage::Waiting => {
                 self.stage = Stage::Waiting;
-                return Next::added(message!(v2::ListChannelsRequest { collection: COLLECTION.to_owned() }));
+                return Next::v2(message!(v2::ListChannelsRequest { collection: COLLECTION.to_owned() }));
             }
             Stage::Listing(held) => {
                 self.stage = Stage::Listing(held);
@@ -91,7 +91,7 @@ impl Reader {
             Stage::Opening { found, flushed } => {
                 if let Some(&id) = flushed.iter().find(|id| !context.world.locations.contains_key(id)) {
                     self.stage = Stage::Opening { found, flushed };
-                    return Next::added(message!(v2::GetSegmentRequest { id: id }));
+                    return Next::v2(message!(v2::GetSegmentRequest { id: id }));
                 }
                 self.open(context, found, &flushed);
             }
@@ -127,7 +127,7 @@ impl Reader {
             (Some(first), Some(second)) => {
                 context.world.check_rows(
                     context.ledger,
-                    AddedRule::ReadWhole,
+                    Invariant::ReadWhole,
                     self.began,
                     &[first, second].concat(),
                 );
@@ -190,11 +190,9 @@ impl Reader {
 
         for id in flushed {
             let file = world.storage.get(&world.locations[id]);
-            context.ledger.hold_added(
-                AddedRule::FileKept,
-                file.is_some() || world.ended.contains(id),
-                || format!("segment {id} is listed as flushed, and has no file at {:?}", world.locations[id]),
-            );
+            context.ledger.check(Invariant::FileKept, file.is_some() || world.ended.contains(id), || {
+                format!("segment {id} is listed as flushed, and has no file at {:?}", world.locations[id])
+            });
 
             let readable = if world.is_faulty(&world.locations[id]) { None } else { file };
             let Some(file) = readable else {
@@ -204,37 +202,37 @@ impl Reader {
             found.extend(file);
         }
 
-        let rule = if is_audit { AddedRule::RowStored } else { AddedRule::ReadWhole };
+        let rule = if is_audit { Invariant::RowStored } else { Invariant::ReadWhole };
         world.check_rows(context.ledger, rule, self.began, &found);
         self.has_audited = is_audit;
     }
 
     pub(super) fn answered(&mut self, context: &mut Context<'_>, asked: &Request, reply: &Reply) {
-        match (asked, added(asked)) {
-            (Request::Released(Ask::AllocateTimestamps(_)), _) => {
+        match (asked, v2_body(asked)) {
+            (Request::V1(Ask::AllocateTimestamps(_)), _) => {
                 if let Some(given) = reply.to_released::<pb::AllocateTimestampsRequest>() {
                     self.begin(context, given.first);
                 }
             }
-            (Request::Released(Ask::ListSegments(_)), _) => {
+            (Request::V1(Ask::ListSegments(_)), _) => {
                 if let Some(list) = reply.to_released::<pb::ListSegmentsRequest>() {
                     self.listed(&list);
                 }
             }
-            (_, Some(Added::GetRoutes(_))) => match reply.to::<v2::GetRoutesRequest>() {
+            (_, Some(AskV2::GetRoutes(_))) => match reply.to::<v2::GetRoutesRequest>() {
                 Some(routes) => self.followed(context, routes),
                 // The collection is not loaded.
                 None if reply.is_refused(RefusalCode::Precondition) => self.stage = Stage::Idle,
                 None => {}
             },
-            (_, Some(Added::ListChannels(_))) => {
+            (_, Some(AskV2::ListChannels(_))) => {
                 let list = reply.to::<v2::ListChannelsRequest>();
                 match list.filter(|list| list.channels.iter().all(|it| it.tick >= self.timestamp)) {
                     Some(list) => self.stage = Stage::Asking(list.channels),
                     None => self.rests_until = context.later(20, 100),
                 }
             }
-            (_, Some(Added::GetSegment(ask))) => match reply.to::<v2::GetSegmentRequest>() {
+            (_, Some(AskV2::GetSegment(ask))) => match reply.to::<v2::GetSegmentRequest>() {
                 Some(segment) => _ = context.world.locations.insert(ask.id, segment.location),
                 None => self.stage = Stage::Waiting,
             },

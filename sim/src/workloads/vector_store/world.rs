@@ -1,6 +1,6 @@
 //! The row logs, the storage, and the invariants that express the store's guarantees.
 
-use crate::oracle::{AddedRule, Ledger};
+use crate::oracle::{Invariant, Ledger};
 use quorate_core::random::Rng;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -163,21 +163,21 @@ impl World {
             let is_in = |file: &[Batch]| file.iter().any(|other| other.number == batch.number);
             let is_readable = self.storage.iter().any(|(other, file)| !self.is_faulty(other) && is_in(file));
 
-            ledger.hold_added(AddedRule::FileKept, is_readable || !is_in(meant), || {
+            ledger.check(Invariant::FileKept, is_readable || !is_in(meant), || {
                 format!("{location:?} is called garbage, and {batch:?} is in no other file that can be read")
             });
         }
     }
 
     /// Checks that some rows have each one once that was acknowledged before a time, and none twice.
-    pub(super) fn check_rows(&self, ledger: &mut Ledger, rule: AddedRule, before: u64, found: &[Batch]) {
+    pub(super) fn check_rows(&self, ledger: &mut Ledger, rule: Invariant, before: u64, found: &[Batch]) {
         let mut numbers = BTreeSet::new();
         let twice = found.iter().find(|batch| !numbers.insert(batch.number));
-        ledger.hold_added(rule, twice.is_none(), || format!("{twice:?} is there twice"));
+        ledger.check(rule, twice.is_none(), || format!("{twice:?} is there twice"));
 
         let missing =
             self.acknowledged.iter().find(|(number, at)| **at < before && !numbers.contains(number));
-        ledger.hold_added(rule, missing.is_none(), || {
+        ledger.check(rule, missing.is_none(), || {
             let batch = self
                 .logs
                 .iter()
@@ -201,7 +201,7 @@ impl World {
         let file = self.storage.get(location).cloned();
 
         let may_miss = !is_member || self.removed.contains(&node);
-        ledger.hold_added(AddedRule::FileKept, file.is_some() || may_miss, || {
+        ledger.check(Invariant::FileKept, file.is_some() || may_miss, || {
             format!("query node {node} is to load segment {segment} from {location:?}, which is not there")
         });
         if file.is_some() {
@@ -220,7 +220,7 @@ impl World {
         }
 
         let is_needless = self.was_released || self.ended.contains(&segment);
-        ledger.hold_added(AddedRule::LoadedFirst, is_needless || !holders.is_empty(), || {
+        ledger.check(Invariant::LoadedFirst, is_needless || !holders.is_empty(), || {
             format!("query node {node} is to release segment {segment}, which no other has loaded")
         });
     }

@@ -1,15 +1,15 @@
 //! A writer: it reads the row logs of its channels, at times slowly, and stores the segments that it is told to.
 
 use super::{
-    process::{Context, Member, Next, Reply, added},
+    process::{Context, Member, Next, Reply, v2_body},
     world::Batch,
 };
-use crate::{common::wire::Request, oracle::AddedRule};
+use crate::{common::wire::Request, oracle::Invariant};
 use pb::{ParticipantRole, RefusalCode};
 use quorate_core::random::Rng;
 use quorate_proto::{
     message, v1 as pb,
-    v2::{self, added_request::Body as Added},
+    v2::{self, added_request::Body as AskV2},
 };
 use std::collections::BTreeMap;
 
@@ -68,17 +68,14 @@ impl Writer {
         let has_news =
             |it: &&mut Owned| it.is_asked_to_report || it.storing.values().any(|done| *done <= now);
         if let Some(owned) = self.channels.values_mut().find(has_news) {
-            return Next::added(owned.report(context, participant));
+            return Next::v2(owned.report(context, participant));
         }
         if now < self.member.beat_at {
             return Next::Wait(self.member.beat_at);
         }
 
         let channels = self.channels.values().map(Owned::progress).collect();
-        Next::added(message!(v2::ParticipantHeartbeatRequest {
-            participant: participant,
-            channels: channels
-        }))
+        Next::v2(message!(v2::ParticipantHeartbeatRequest { participant: participant, channels: channels }))
     }
 
     pub(super) fn answered(&mut self, context: &mut Context<'_>, asked: &Request, reply: &Reply) {
@@ -86,10 +83,10 @@ impl Writer {
             self.follow(context, answer);
         }
 
-        let Some(Added::ReportChannel(report)) = added(asked) else { return };
+        let Some(AskV2::ReportChannel(report)) = v2_body(asked) else { return };
         let channel = report.ownership.unwrap_or_default().channel;
         let is_believed = !reply.is_refused(RefusalCode::Precondition);
-        context.ledger.hold_added(AddedRule::RowStored, is_believed, || {
+        context.ledger.check(Invariant::RowStored, is_believed, || {
             format!("{report:?} is refused: {:?}", reply.refusal())
         });
 

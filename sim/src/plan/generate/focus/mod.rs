@@ -20,7 +20,7 @@ mod store;
 mod values;
 
 use super::Limits;
-use crate::plan::FullPlan;
+use crate::plan::RunPlan;
 use stage::Stage;
 
 /// Puts a workload or faults into a plan.
@@ -163,7 +163,7 @@ pub(super) fn on_stack(seed: u64, limits: &Limits) -> Option<&'static Focus> {
 }
 
 impl Focus {
-    pub(super) fn plan(&self, seed: u64, limits: &Limits) -> FullPlan {
+    pub(super) fn plan(&self, seed: u64, limits: &Limits) -> RunPlan {
         let turn = seed / 10 / (SUBJECTS.len() / DIGITS.len()) as u64;
         let mut stage = Stage::new(seed, limits, self.masters, turn);
 

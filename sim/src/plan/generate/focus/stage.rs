@@ -5,8 +5,8 @@ use super::super::{
     staging::planned, states::more_clients, usable_slots, work_ms,
 };
 use crate::plan::{
-    Action, ActionKind, ClientPlan, DiskPlan, Fault, FaultKind, FullPlan, NetworkPlan, Operation, Plan,
-    RareRequest, Settings, validate::TIME_MOST_MS,
+    Action, ActionKind, ClientPlan, DiskPlan, Fault, FaultKind, NetworkPlan, Operation, Plan, RareRequest,
+    RunPlan, Settings, validate::TIME_MOST_MS,
 };
 use core::ops::Range;
 use quorate_core::{level::SHIPPED_LEVEL, random::Rng};
@@ -223,7 +223,7 @@ impl Stage {
         }
     }
 
-    pub(super) fn finish(self) -> FullPlan {
+    pub(super) fn finish(self) -> RunPlan {
         let Self { mut plan, actions, piece_items, has_new_executors, has_value_files, serial_syncs, .. } =
             self;
 
@@ -238,7 +238,7 @@ impl Stage {
         scenes::send_history_in_time(&mut plan);
         plan.settle_ms = (plan.settle_ms + work_ms(&plan.clients) / usable_slots(&plan)).min(TIME_MOST_MS);
 
-        let plan = FullPlan { base: plan, settings: None, actions };
+        let plan = RunPlan { base: plan, settings: None, actions };
         let drawn = plan.settings();
         let new_executors =
             if has_new_executors { plan.base.executors.clocks.len() as u8 } else { drawn.new_executors };
@@ -249,7 +249,7 @@ impl Stage {
             serial_syncs,
             ..drawn
         };
-        FullPlan { settings: Some(settings), ..plan }
+        RunPlan { settings: Some(settings), ..plan }
     }
 }
 

@@ -10,14 +10,14 @@ use super::{
 use crate::{
     common::{endpoint::PLACES, random::again},
     plan::{
-        Action, ActionKind, Damageable, Fault, FaultKind, FullPlan, LogPlan, MemberAction, MemberStep,
-        Operation, Plan, Settings, TlsStep,
+        Action, ActionKind, Damageable, Fault, FaultKind, LogPlan, MemberAction, MemberStep, Operation, Plan,
+        RunPlan, Settings, TlsStep,
     },
 };
 use quorate_core::random::Rng;
 
 /// Adds one scene to a plan.
-type Scene = fn(&mut Rng, &mut FullPlan);
+type Scene = fn(&mut Rng, &mut RunPlan);
 
 /// All scenes, each with the percentage of seeds that have it, and the most clients that it adds.
 const SCENES: [(u64, usize, Scene); 5] =
@@ -26,7 +26,7 @@ const SCENES: [(u64, usize, Scene); 5] =
 /// How long before the end of the faults the masters go away that miss the moves, in milliseconds.
 const AWAY_MS: u64 = 4_000;
 
-pub(super) fn add_to(plan: &mut FullPlan) {
+pub(super) fn add_to(plan: &mut RunPlan) {
     let mut draws = Rng::new(again(plan.seed(), 1), PART_SERVICES);
 
     for (number, (cases, clients, scene)) in (1..).zip(SCENES) {
@@ -41,7 +41,7 @@ pub(super) fn add_to(plan: &mut FullPlan) {
 /// Adds a client that takes some of these actions until the faults end, with pauses of at most `gap_ms`.
 fn acting_client(
     draws: &mut Rng,
-    plan: &mut FullPlan,
+    plan: &mut RunPlan,
     gap_ms: u64,
     kind: impl Fn(&mut Rng, u8) -> ActionKind,
 ) {
@@ -55,7 +55,7 @@ fn acting_client(
 }
 
 /// The masters speak TLS. An operator changes their files, while a user calls them with all kinds of certificates.
-fn tls(draws: &mut Rng, plan: &mut FullPlan) {
+fn tls(draws: &mut Rng, plan: &mut RunPlan) {
     use TlsStep::{Call, ChangeAuthority, Misissue, Renew, Revoke};
 
     for (gap_ms, steps) in [(8_000, &[Renew, Revoke, Misissue, ChangeAuthority][..]), (250, &[Call][..])] {
@@ -67,7 +67,7 @@ fn tls(draws: &mut Rng, plan: &mut FullPlan) {
     }
 }
 
-fn broken_streams(draws: &mut Rng, plan: &mut FullPlan) {
+fn broken_streams(draws: &mut Rng, plan: &mut RunPlan) {
     acting_client(draws, plan, 8_000, |draws, client| ActionKind::BreakStreams {
         client,
         luck: draws.any() as u32,
@@ -75,7 +75,7 @@ fn broken_streams(draws: &mut Rng, plan: &mut FullPlan) {
 }
 
 /// One disk after the other is full for a while, and snapshots are due all the time.
-fn full_disks(draws: &mut Rng, plan: &mut FullPlan) {
+fn full_disks(draws: &mut Rng, plan: &mut RunPlan) {
     let plan = &mut plan.base;
     plan.masters.snapshot_entries = *pick(draws, &[3, 20]);
     plan.masters.trailing_entries = *pick(draws, &[0, 5]);
@@ -93,7 +93,7 @@ fn full_disks(draws: &mut Rng, plan: &mut FullPlan) {
 }
 
 /// A scrub finds damage in an old segment of the log. No snapshot is due that would replace the segment anyway.
-fn rotten_log(draws: &mut Rng, plan: &mut FullPlan) {
+fn rotten_log(draws: &mut Rng, plan: &mut RunPlan) {
     let base = &plan.base;
     let rot = |master, at_ms| Fault { at_ms, for_ms: 1, kind: FaultKind::Rot { master, snapshot: false } };
     let can_be_spared = |master: &u8| {
@@ -123,7 +123,7 @@ fn rotten_log(draws: &mut Rng, plan: &mut FullPlan) {
 ///
 /// Of three masters, the two that stay move: the third can only answer them on their own streams. Of five, the two move that
 /// are away, and two others end as they return: they need each other, and only the fifth knows where they are.
-fn moves(draws: &mut Rng, plan: &mut FullPlan) {
+fn moves(draws: &mut Rng, plan: &mut RunPlan) {
     let plan = &mut plan.base;
     let is_whole = plan.masters.founders == 0 && Damageable::of(plan).masters.is_empty();
     if !is_whole || plan.duration_ms < AWAY_MS + 1_000 {

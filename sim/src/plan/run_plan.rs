@@ -1,4 +1,4 @@
-//! A plan with everything that came after [`Plan`] was released. That type can get no field, so plans grow here.
+//! The whole plan of a run. [`Plan`] cannot get new fields, so plans grow here.
 
 use super::{Action, Plan, Settings};
 use serde::{Serialize, Serializer};
@@ -8,7 +8,7 @@ use serde_json::Value;
 /// JSON is that of the `Plan`, with more fields.
 // It does not deref to its base, because a function that takes a `Plan` would then silently run without the rest.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FullPlan {
+pub struct RunPlan {
     pub(crate) base: Plan,
     /// `None`: the plan does not name them, and they follow its seed.
     pub(crate) settings: Option<Settings>,
@@ -16,7 +16,7 @@ pub struct FullPlan {
     pub(crate) actions: Vec<Action>,
 }
 
-impl Serialize for FullPlan {
+impl Serialize for RunPlan {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         #[derive(Serialize)]
         struct Json<'a> {
@@ -34,13 +34,13 @@ impl Serialize for FullPlan {
     }
 }
 
-impl From<Plan> for FullPlan {
+impl From<Plan> for RunPlan {
     fn from(base: Plan) -> Self {
         Self { base, settings: None, actions: Vec::new() }
     }
 }
 
-impl FullPlan {
+impl RunPlan {
     /// Reads a plan of any generator.
     ///
     /// # Errors
@@ -139,8 +139,8 @@ mod tests {
     use crate::{
         plan::{ActionKind, Limits, generate},
         runner::{
-            recorded_run::run_recorded_full,
-            run::{FullOutcome, Level, run_plan},
+            recorded_run::execute_recorded,
+            run::{Level, run_plan},
         },
     };
     use serde_json::json;
@@ -157,20 +157,20 @@ mod tests {
     }
 
     fn refusal(field: &str, value: Value) -> String {
-        FullPlan::read(&with(field, value)).unwrap_err().to_string()
+        RunPlan::read(&with(field, value)).unwrap_err().to_string()
     }
 
     #[test]
     fn a_generated_plan_has_the_settings_of_its_seed_and_without_actions_the_json_of_a_released_plan() {
         for seed in 0..50 {
             let base = generate(seed, &Limits::default());
-            let plan = FullPlan::generate(seed, &Limits::default(), false);
+            let plan = RunPlan::generate(seed, &Limits::default(), false);
             let has_own_pieces = plan.settings().piece_items != base.piece_items();
             assert!(!has_own_pieces || [41, 48].contains(&seed), "only these subjects set the size: {seed}");
             assert_eq!(plan.has_value_files(), base.has_value_files());
 
             let text = serde_json::to_string(&plan).unwrap();
-            assert_eq!(FullPlan::read(&text).unwrap().with_named_settings(), plan);
+            assert_eq!(RunPlan::read(&text).unwrap().with_named_settings(), plan);
             assert_eq!(plan.base, base);
 
             let is_released = plan.actions.is_empty() && !has_own_pieces;
@@ -180,7 +180,7 @@ mod tests {
 
     #[test]
     fn settings_follow_the_seed_only_while_they_are_not_named() {
-        let unnamed = FullPlan::from(short(1));
+        let unnamed = RunPlan::from(short(1));
         assert_eq!(serde_json::to_string(&unnamed).unwrap(), serde_json::to_string(&short(1)).unwrap());
         assert_ne!(unnamed.clone().with_seed(2).settings(), unnamed.settings());
 
@@ -190,9 +190,9 @@ mod tests {
 
     #[test]
     fn an_edited_setting_reaches_the_run_and_leaves_the_others_alone() {
-        let plan = FullPlan::read(&with("settings", json!({ "piece_items": 3 }))).unwrap();
+        let plan = RunPlan::read(&with("settings", json!({ "piece_items": 3 }))).unwrap();
         assert_eq!(plan.settings(), Settings { piece_items: 3, ..Settings::implied_by(&short(1)) });
-        assert_eq!(FullPlan::read(&serde_json::to_string(&plan).unwrap()).unwrap(), plan);
+        assert_eq!(RunPlan::read(&serde_json::to_string(&plan).unwrap()).unwrap(), plan);
 
         let _world = crate::world::World::of(plan, false, None);
         assert_eq!(quorate_core::limits::piece(100), 3);
@@ -211,18 +211,18 @@ mod tests {
         assert!(refusal("actions", action("idle", 9)).contains("actions[0].master is 9"));
 
         let edited = Plan::read(&with("settings", json!({ "piece_items": 3 })));
-        assert!(edited.unwrap_err().to_string().contains("FullPlan::read"));
+        assert!(edited.unwrap_err().to_string().contains("RunPlan::read"));
         assert!(Plan::read(&with("actions", action("idle", 0))).is_err());
     }
 
     #[test]
     fn an_action_is_run_counted_and_recorded() {
-        let mut plan = FullPlan::from(short(1)).with_named_settings();
-        let plain = Level::Core.run_full(&plan, true, None).released;
+        let mut plan = RunPlan::from(short(1)).with_named_settings();
+        let plain = Level::Core.execute(&plan, true, None);
         assert_eq!(plain.hash, run_plan(&short(1), true, None).hash);
 
         plan.actions.push(Action { at_ms: 100, for_ms: 200, kind: ActionKind::Idle { master: 0 } });
-        let (FullOutcome { released: outcome, .. }, recording) = run_recorded_full(&plan);
+        let (outcome, recording) = execute_recorded(&plan);
         assert_eq!(outcome.counts.get("idle"), Some(&1));
         assert_ne!(outcome.hash, plain.hash);
 

@@ -17,9 +17,9 @@
 //!    reported, each election timeout yields a [`TraceEvent::NoVote`] that says so.
 //! 3. Call [`Raft::start_read_round`] and [`Raft::replicate`], and take all writes and all effects.
 
+mod accounting;
 pub mod agreement;
 pub mod append;
-mod books;
 pub mod change;
 pub mod durable;
 pub mod election;

@@ -9,8 +9,8 @@
 //! `fallback` translates `quorate.v2` requests for older clusters. `forwarding` sends requests on to the
 //! leader, and `responses` sends the answers. `leading` has what a leader does without being asked.
 
+mod accounting;
 mod apply;
-mod books;
 mod callers;
 mod cold;
 mod compat;
@@ -100,7 +100,7 @@ pub struct Node {
     lead: Option<LeaderState>,
     waiting: Waiting,
     repeats: repeats::Repeats,
-    values: values::ValueBooks,
+    values: values::ValueAccounting,
     /// Above every call key used so far.
     calls: CallKey,
     snapshots: Snapshots,
@@ -182,7 +182,7 @@ impl Node {
             lead: None,
             waiting: Waiting::new(seed),
             repeats,
-            values: values::ValueBooks::default(),
+            values: values::ValueAccounting::default(),
             calls: CallKey(1),
             snapshots: Snapshots::default(),
             peers: Peers::new(now.time),

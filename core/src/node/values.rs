@@ -30,7 +30,7 @@ const COVER_PAUSE: Duration = Duration::from_secs(10);
 
 /// What a node knows of its values beyond the state.
 #[derive(Clone, Debug, Default)]
-pub(super) struct ValueBooks {
+pub(super) struct ValueAccounting {
     /// The log between two checkpoints, in bytes. `None`: the driver keeps no values in files.
     pub(super) checkpoint_bytes: Option<u64>,
     /// Work that the driver has not taken yet.

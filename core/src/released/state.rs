@@ -60,7 +60,6 @@ impl FullApplied {
     }
 }
 
-/// Methods of earlier releases.
 impl From<Applied> for ApplyOutcome {
     fn from(Applied { reply, touched, trace }: Applied) -> Self {
         let events = trace.into_iter().map(ClusterEvent::from).collect();
@@ -68,6 +67,7 @@ impl From<Applied> for ApplyOutcome {
     }
 }
 
+/// Methods of earlier releases.
 impl State {
     /// Like [`apply_proposal`](Self::apply_proposal), for a [`Proposal`].
     pub fn apply(&mut self, context: &ApplyContext, proposal: Proposal) -> Applied {

@@ -5,7 +5,7 @@ mod engine;
 mod family;
 mod placement;
 mod preemption;
-mod site;
+mod service_capacity;
 mod system;
 mod time_limits;
 
@@ -203,7 +203,7 @@ impl Declared {
                 changes::check(ledger, &step, (id, job), memory);
             }
         }
-        site::check(ledger, &step);
+        service_capacity::check(ledger, &step);
         changes::check_moves(ledger, &step);
         placement::check(ledger, &step);
         self.preemption.check(ledger, &step, took_effect);

@@ -14,8 +14,9 @@
 //! 5. `task.rs` returns each task to `Pending` without counting a failure, unless its job is being canceled.
 //!    Placement then assigns the task to another executor, with a higher epoch.
 //!
-//! A job can opt out with `disconnect`, which keeps its tasks running without a lease. Their executor becomes
-//! `Absent` instead of `Gone`. Each such task gets its `ExecutorLost` only after the job's `replace_after`.
+//! A job that is not a batch job can opt out with `disconnect`, which lets its tasks run on without a lease.
+//! Masters cannot tell a dead executor from a partitioned one, so in both cases the executor becomes `Absent`
+//! instead of `Gone`. Each such task gets its `ExecutorLost` only after the job's `replace_after`.
 //!
 //! `fleet/mod.rs` carries out the effects. Draining an executor or setting it aside affects where tasks are
 //! placed, but not whether the executor is alive, so neither is a state here.
@@ -58,7 +59,8 @@ pub(crate) enum Event {
 /// An executor's situation when its lease expires. In the default value, no task survives.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Expiry {
-    /// The online tasks with `disconnect` whose `replace_after` has not passed.
+    /// The online tasks with `disconnect` whose `replace_after` has not passed. A task that is being stopped,
+    /// or whose job is being canceled, never survives.
     pub(crate) surviving: Vec<TaskKey>,
     /// The executor's other tasks.
     pub(crate) lost: Vec<TaskKey>,

@@ -14,10 +14,10 @@ mod marathons;
 mod metastore;
 mod neighbours;
 mod repeats;
-mod site;
 mod stage;
 mod store;
 mod values;
+mod website;
 
 use super::Limits;
 use crate::plan::RunPlan;
@@ -98,9 +98,9 @@ pub(super) fn of_store(seed: u64) -> Option<&'static Focus> {
 /// A website needs a full cluster for itself. Three seeds of fifty have it in the place of a mixed plan.
 pub(super) fn of_site(seed: u64) -> Option<&'static Focus> {
     const SITES: [Focus; 3] = [
-        focus(THREE, &[site::stops_first]),
-        focus(THREE, &[site::starts_first_or_fails]),
-        focus(THREE, &[site::runs_on]),
+        focus(THREE, &[website::stops_first]),
+        focus(THREE, &[website::starts_first_or_fails]),
+        focus(THREE, &[website::runs_on]),
     ];
     [34, 42, 44].iter().position(|own| *own == seed % 50).map(|place| &SITES[place])
 }
@@ -120,8 +120,8 @@ pub(super) fn of_reads(seed: u64) -> Option<&'static Focus> {
 /// Ten seeds of 300 have a subject in which two features meet.
 pub(super) fn of_meetings(seed: u64) -> Option<&'static Focus> {
     const AUDITED: Focus = focus(THREE, &[store::audited]);
-    const ABSENCES: Focus = focus(THREE, &[site::long_absences]);
-    const CONTESTED: Focus = focus(THREE, &[site::contested]);
+    const ABSENCES: Focus = focus(THREE, &[website::long_absences]);
+    const CONTESTED: Focus = focus(THREE, &[website::contested]);
     const BATCHES: Focus = focus(THREE, &[repeats::batches]);
     const TIMESTAMPS: Focus = focus(THREE, &[repeats::timestamps]);
     const EARLY_SNAPSHOT: Focus = focus(THREE, &[disks::snapshot_before_term]);

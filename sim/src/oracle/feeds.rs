@@ -74,6 +74,15 @@ impl Feeds {
                 if state.write_level() >= TICKS_LEVEL {
                     ticks = self.barriers.asked_in_v2(ledger, ask, answer, at.0);
                 }
+                // `ConfigureTicks` has the same response, but must leave the settings as they are.
+                if matches!(answer, Body::Configure(_)) {
+                    self.configured(
+                        ledger,
+                        state,
+                        &pb::ConfigureRequest::default(),
+                        of(Feed::Configuration).next(),
+                    );
+                }
             }
             _ => {}
         }

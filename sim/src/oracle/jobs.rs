@@ -219,7 +219,7 @@ impl Jobs {
             });
         }
         if let LogCommand::AttemptRefused { attempt, .. } = &proposal.command
-            && !applied.touched.is_empty()
+            && applied.touched.iter().any(RecordId::predates_level_10)
         {
             self.claims.push(Claim::Refused(index, attempt.clone()));
         }

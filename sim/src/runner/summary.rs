@@ -149,7 +149,10 @@ impl Summary {
     /// The failures by signature, in the order of the rules.
     #[must_use]
     pub fn groups(&self) -> Vec<Group<'_>> {
-        self.grouped(|_, failure| failure.violation.rule.widen()).into_values().collect()
+        let mut groups =
+            Vec::from_iter(self.grouped(|_, failure| failure.violation.rule.widen()).into_values());
+        groups.sort_by_key(|group| group.rule);
+        groups
     }
 
     /// The failures by the rule that `rule_of` names for a seed.

@@ -46,7 +46,7 @@ impl World {
         if master.node.is_some() || master.run != run || master.gone || master.outside {
             return;
         }
-        // A spare master waits until it is in_v2.
+        // A spare master waits until it is added.
         if at >= self.plan.masters.founding() && master.joins.is_none() {
             return;
         }

@@ -166,7 +166,7 @@ impl World {
             let raft = node.raft();
             let about = |index| {
                 let proposal = raft.entry(Index(index)).and_then(|entry| wire::proposal(&entry.data));
-                matches!(proposal, Some(LogProposal { command: LogCommand::RaiseAlarm { alarm }, .. }) if alarm.node == other.0)
+                matches!(proposal, Some(LogProposal { command: LogCommand::RaiseAlarm { alarm }, caller: None, .. }) if alarm.node == other.0)
             };
             node.state().alarms().any(|alarm| alarm.node == other.0)
                 || (node.state().index().0 + 1..=raft.last_index().0).any(about)

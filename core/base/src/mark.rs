@@ -443,7 +443,6 @@ marks! {
     ColdReadAbandoned = "node: a read from a value file completes when its request no longer waits",
     ValuesProbed = "node: a single master reads the values of a write before it proposes the write",
     TransferForHungRead = "node: a leader transfers its leadership because a read hangs",
-    HungReadAlarm = "node: a master reports an alarm because a read hangs",
 
     // Adaptive timeouts and early renewals
     ElectionBackOff = "raft: a node with a slow disk delays its next election",

@@ -86,8 +86,6 @@ impl Node {
     }
 
     pub(super) fn alarm_for_reads(&self) -> Option<String> {
-        let hangs = self.read_hangs();
-        mark::reach_if(hangs, CodePath::HungReadAlarm);
-        hangs.then(|| "a read of a value file does not return: look at the disk".to_owned())
+        self.read_hangs().then(|| "a read of a value file does not return: look at the disk".to_owned())
     }
 }

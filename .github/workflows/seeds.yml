@@ -102,6 +102,27 @@ jobs:
             search.xml
             kept.jsonl
 
+  # How many random bugs the simulator catches. Each night draws a new sample.
+  mutants:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    runs-on: ubuntu-latest
+    timeout-minutes: 240
+    steps:
+      - uses: actions/checkout@v4
+      - uses: Swatinem/rust-cache@v2
+        with:
+          key: mutants
+      - name: Score a new sample
+        shell: bash
+        env:
+          NIGHT: ${{ github.run_number }}
+        run: cargo planted mutants --draw "$NIGHT" --sample 100 --duration 5..15 --output json | tee mutants.jsonl
+      - if: always()
+        uses: actions/upload-artifact@v4
+        with:
+          name: mutants
+          path: mutants.jsonl
+
   # All that was ever kept, as one file and one page.
   results:
     if: always() && (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch')

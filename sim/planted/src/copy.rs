@@ -14,16 +14,22 @@ const SWITCH: &str = include_str!("../switch.rs");
 const FEATURE: &str = "default = [\"planted-bugs\"]\nplanted-bugs = []\n";
 
 /// Brings the copy up to date. Files that have not changed are not written, so that they are not built again.
+/// `edited`: the files in which `bugs` are switches.
 ///
 /// # Errors
-/// An edit does not fit the sources, or a file cannot be read or written.
-pub(crate) fn make(root: &Path, copy: &Path, bugs: &[Bug]) -> Result<(), String> {
+/// A file cannot be read or written.
+pub(crate) fn make(
+    root: &Path,
+    copy: &Path,
+    mut edited: BTreeMap<PathBuf, String>,
+    bugs: &[Bug],
+) -> Result<(), String> {
     let disk = |error: io::Error| format!("{}: {error}", copy.display());
     // Another command may update the copy at the same time.
     fs::create_dir_all(copy).map_err(disk)?;
     let lock = File::create(copy.with_extension("lock")).map_err(disk)?;
     lock.lock().map_err(disk)?;
-    let mut edited = edited(root, bugs)?;
+    add_switch(root, &mut edited, bugs)?;
     let mut files = Vec::new();
     list(root, Path::new(""), &mut files).map_err(disk)?;
     let mut old = Vec::new();
@@ -44,22 +50,25 @@ pub(crate) fn make(root: &Path, copy: &Path, bugs: &[Bug]) -> Result<(), String>
     Ok(())
 }
 
-/// The files that differ from the sources.
-fn edited(root: &Path, bugs: &[Bug]) -> Result<BTreeMap<PathBuf, String>, String> {
+pub(crate) fn read(root: &Path, file: &Path) -> Result<String, String> {
+    fs::read_to_string(root.join(file)).map_err(|error| format!("{}: {error}", file.display()))
+}
+
+/// The files that planted bugs change, with their edits.
+///
+/// # Errors
+/// An edit does not fit the sources.
+pub(crate) fn edited(root: &Path, bugs: &[Bug]) -> Result<BTreeMap<PathBuf, String>, String> {
     let mut files = BTreeMap::new();
-    let read = |file: &Path| {
-        fs::read_to_string(root.join(file)).map_err(|error| format!("{}: {error}", file.display()))
-    };
     let mut wrong = Vec::new();
     for (number, bug) in bugs.iter().enumerate() {
         for edit in &bug.edits {
             let file = PathBuf::from(&edit.file);
             let source = match files.remove(&file) {
                 Some(source) => source,
-                None => read(&file).map_err(|why| format!("{}: {why}", bug.name))?,
+                None => read(root, &file).map_err(|why| format!("{}: {why}", bug.name))?,
             };
-            let planted = format!("{}::bug::planted({number})", crate_of_switch(&edit.file));
-            let source = edit.apply(&source, &planted).unwrap_or_else(|why| {
+            let source = edit.apply(&source, &switch(&edit.file, number)).unwrap_or_else(|why| {
                 wrong.push(format!("{}: {why}", bug.name));
                 source
             });
@@ -72,25 +81,34 @@ fn edited(root: &Path, bugs: &[Bug]) -> Result<BTreeMap<PathBuf, String>, String
             wrong.join("\n")
         ));
     }
+    Ok(files)
+}
 
+/// Adds the module that knows which bug is planted, and the feature with which the simulator uses it.
+fn add_switch(root: &Path, files: &mut BTreeMap<PathBuf, String>, bugs: &[Bug]) -> Result<(), String> {
     for (library, line) in
         [("core/base/src/lib.rs", "pub mod bug;"), ("core/src/lib.rs", "pub use quorate_base::bug;")]
     {
         let library = PathBuf::from(library);
-        let source = files.remove(&library).map_or_else(|| read(&library), Ok)?;
+        let source = files.remove(&library).map_or_else(|| read(root, &library), Ok)?;
         files.insert(library, format!("{source}\n{line}\n"));
     }
     files.insert(PathBuf::from("core/base/src/bug.rs"), SWITCH.to_owned() + &table(bugs));
 
     for manifest in ["core/base/Cargo.toml", "sim/Cargo.toml"].map(PathBuf::from) {
-        let source = read(&manifest)?;
+        let source = read(root, &manifest)?;
         let source = match source.split_once("[features]\n") {
             Some((front, rest)) => [front, "[features]\n", FEATURE, rest].concat(),
             None => [&source, "\n[features]\n", FEATURE].concat(),
         };
         files.insert(manifest, source);
     }
-    Ok(files)
+    Ok(())
+}
+
+/// The expression with which a file asks whether the bug with this number is planted.
+pub(crate) fn switch(file: &str, number: usize) -> String {
+    format!("{}::bug::planted({number})", crate_of_switch(file))
 }
 
 /// The crate through which a file reaches the switch.
@@ -116,7 +134,7 @@ fn table(bugs: &[Bug]) -> String {
 }
 
 /// All files below a directory, except for build directories, and hidden ones at the top, such as `.git`.
-fn list(root: &Path, below: &Path, files: &mut Vec<PathBuf>) -> io::Result<()> {
+pub(crate) fn list(root: &Path, below: &Path, files: &mut Vec<PathBuf>) -> io::Result<()> {
     for entry in fs::read_dir(root.join(below))? {
         let entry = entry?;
         let name = entry.file_name();

@@ -5,6 +5,7 @@
 
 mod bugs;
 mod copy;
+mod mutants;
 mod noticed;
 #[cfg(test)]
 mod watched;
@@ -23,12 +24,15 @@ Runs a command on a copy of the sources in which bugs can be planted. The copy i
 Usage: cargo planted COMMAND [ARGUMENT]...
 
   sim, sim-fast, sim-stack   the simulator, as `cargo sim` runs it, with `bugs` and `--bug`
+  mutants --draw NUMBER      builds --sample [default: 40] random changes of the core instead of the planted bugs, and
+                             scores the simulator on them; docs/internals/mutants.md has the other options
   noticed                    runs each test that is named to notice a bug: it must fail with its bug, and pass without
   anything else              a command of cargo, in the copy
 
 Examples:
   cargo planted sim bugs                        every bug, and how soon the simulator notices it
   cargo planted sim shrink 0 --bug raft-votes-twice
+  cargo planted mutants --draw 7                how many of 40 random bugs the simulator catches
   QUORATE_BUG=raft-votes-twice cargo planted test -p quorate-raft
 ";
 
@@ -114,12 +118,16 @@ fn run(arguments: &[String]) -> Result<ExitCode, String> {
         return Ok(ExitCode::SUCCESS);
     };
     let places = Places::find();
+    if first == "mutants" {
+        return execute(mutants::prepare(&places, rest)?);
+    }
+
     let bugs = all_bugs(&places.root)?;
-    copy::make(&places.root, &places.copy, &bugs)?;
+    copy::make(&places.root, &places.copy, copy::edited(&places.root, &bugs)?, &bugs)?;
     if first == "noticed" {
         return noticed::check(&places, &bugs, rest);
     }
-    let mut command = if let Some((mut build, program)) = simulator(&places, first) {
+    let command = if let Some((mut build, program)) = simulator(&places, first) {
         let built = build.status().map_err(|error| format!("cargo: {error}"))?;
         if !built.success() {
             return Ok(ExitCode::FAILURE);
@@ -133,7 +141,11 @@ fn run(arguments: &[String]) -> Result<ExitCode, String> {
         cargo.args(arguments);
         cargo
     };
-    // `exec` returns only if it fails.
+    execute(command)
+}
+
+/// Replaces this process, and so returns only if that fails.
+fn execute(mut command: Command) -> Result<ExitCode, String> {
     Err(format!("{command:?}: {}", command.exec()))
 }
 

@@ -11,6 +11,7 @@ mod latency;
 mod level;
 mod lines;
 mod marks;
+mod mutants;
 mod options;
 mod replay;
 mod report;
@@ -77,6 +78,10 @@ enum Command {
     /// Plant known bugs one at a time, and report how quickly each is detected, by which check, and under
     /// which faults.
     Bugs(bugs::BugArgs),
+    /// Score the simulator on random changes of the core. `cargo planted mutants` builds and runs this.
+    Mutants(mutants::MutantArgs),
+    #[command(hide = true)]
+    RunMutant(mutants::ChildArgs),
     /// Run many seeds and list the coverage marks that they reached, rarest first.
     Marks(marks::MarksArgs),
     /// List the request options that no seed uses, and the settings that no seed varies.
@@ -198,6 +203,8 @@ pub fn main() -> ExitCode {
         Command::Latency(args) => latency::latency(&args),
         Command::Shrink(args) => shrink::shrink(&args),
         Command::Bugs(args) => bugs::bugs(&args),
+        Command::Mutants(args) => mutants::mutants(&args),
+        Command::RunMutant(args) => mutants::child(&args),
         Command::Marks(args) => marks::marks(&args),
         Command::Options(args) => Ok(options::options(&args)),
         Command::Results(args) => results::results(&args),

@@ -18,6 +18,9 @@ pub struct RunOutcome {
     pub violation: Option<InvariantViolation>,
     /// A hash over all events and outputs.
     pub hash: u64,
+    /// A hash of the responses to clients and of the starts and ends of processes, without their times and
+    /// order. Only the core level computes it, and only in a build with planted bugs or mutants.
+    pub(crate) visible_hash: u64,
     /// The simulated time, in nanoseconds.
     pub time: u64,
     /// How many events there were.
@@ -78,7 +81,20 @@ impl From<Outcome> for RunOutcome {
             marks,
         } = outcome;
         let violation = violation.map(Into::into);
-        Self { violation, hash, time, events, steps, machines, looked, counts, excused, samples, marks }
+        Self {
+            violation,
+            visible_hash: 0,
+            hash,
+            time,
+            events,
+            steps,
+            machines,
+            looked,
+            counts,
+            excused,
+            samples,
+            marks,
+        }
     }
 }
 
@@ -96,6 +112,7 @@ impl From<RunOutcome> for Outcome {
             excused,
             samples,
             marks,
+            ..
         } = outcome;
         let violation = violation.as_ref().map(InvariantViolation::narrow);
         Self { violation, hash, time, events, steps, machines, looked, counts, excused, samples, marks }

@@ -34,6 +34,7 @@ struct Baseline {
     /// A seed that fails by itself says nothing about a bug.
     is_clean: bool,
     events: u64,
+    visible_hash: u64,
     /// How often it has asked for each bug.
     questions: Vec<u32>,
 }
@@ -98,7 +99,7 @@ impl Search {
     }
 
     /// Those of the seeds that can notice a bug, the most promising first.
-    fn promising(&self, bug: Bug, seeds: Range<u64>) -> Vec<u64> {
+    pub(crate) fn promising(&self, bug: Bug, seeds: Range<u64>) -> Vec<u64> {
         // Threads share the work, where each would otherwise wait for the same run.
         for seed in seeds.clone() {
             if !self.begun[(seed - self.first) as usize].swap(true, Ordering::Relaxed) {
@@ -125,11 +126,21 @@ impl Search {
         seeds
     }
 
+    /// The hash of what users see in a seed without a bug.
+    pub(crate) fn visible_hash(&self, seed: u64) -> u64 {
+        self.baseline(seed).visible_hash
+    }
+
     fn baseline(&self, seed: u64) -> &Baseline {
         self.baselines[(seed - self.first) as usize].get_or_init(|| {
             let plan = self.level.plan_of(seed, &self.limits);
             let (outcome, questions) = count_questions(|| self.level.execute(&plan, true, None));
-            Baseline { is_clean: outcome.violation.is_none(), events: outcome.events, questions }
+            Baseline {
+                is_clean: outcome.violation.is_none(),
+                events: outcome.events,
+                visible_hash: outcome.visible_hash,
+                questions,
+            }
         })
     }
 }
@@ -155,7 +166,7 @@ pub(crate) fn run_with(bug: Bug, level: Level, seed: u64, limits: &Limits) -> (S
 }
 
 /// The processor time that this thread or process has used, which other load on the machine hardly affects.
-fn processor_time(level: Level) -> Duration {
+pub(super) fn processor_time(level: Level) -> Duration {
     let own = if level == Level::Core { ClockId::ThreadCPUTime } else { ClockId::ProcessCPUTime };
     let time = clock_gettime(own);
     Duration::new(u64::try_from(time.tv_sec).unwrap_or(0), u32::try_from(time.tv_nsec).unwrap_or(0))

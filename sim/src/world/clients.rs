@@ -248,6 +248,7 @@ impl World {
         if client.busy.is_none() {
             return;
         }
+        self.mark_visible(Endpoint::Client(place), || reply.clone().unwrap_or_default());
         let Ok(answer) = reply.map(Answer::decode).transpose() else {
             return self.ledger.report(Invariant::Contract, "an answer does not decode".to_owned());
         };

@@ -100,6 +100,8 @@ pub struct World {
     oracles: Option<Box<Oracles>>,
     ledger: Ledger,
     chain: SipHasher13,
+    /// See [`RunOutcome::visible_hash`].
+    visible_hash: u64,
     log: Option<Sink>,
     tapes: Option<Tapes>,
     recorder: Option<Shared>,
@@ -213,6 +215,7 @@ impl World {
             oracles: oracles.then(|| Box::new(Oracles::of(&plan))),
             ledger: Ledger::default(),
             chain: SipHasher13::new(),
+            visible_hash: 0,
             log,
             tapes: None,
             recorder: None,
@@ -448,6 +451,16 @@ impl World {
         self.chain.write(bytes);
     }
 
+    /// Adds something that a user sees on a machine to the visible hash.
+    fn mark_visible(&mut self, machine: Endpoint, what: impl FnOnce() -> bytes::Bytes) {
+        if cfg!(feature = "planted-bugs") {
+            let mut hasher = SipHasher13::new();
+            hasher.write(format!("{machine:?}").as_bytes());
+            hasher.write(&what());
+            self.visible_hash = self.visible_hash.wrapping_add(hasher.finish());
+        }
+    }
+
     /// Whether the event log is used.
     fn watched(&self) -> bool {
         self.log.is_some() || self.recorder.is_some()
@@ -507,6 +520,7 @@ impl World {
             violation: self.ledger.first_violation(),
             machines: machines.collect(),
             hash: self.chain.finish(),
+            visible_hash: self.visible_hash,
             time: self.time,
             events: self.events,
             steps: self.ledger.step,

@@ -151,6 +151,7 @@ impl World {
         let (attempt, ends) = (process.attempt.clone(), self.time + runs_ms * MILLISECOND);
         let id = executor.agent.as_ref().and_then(Agent::executor);
         self.mark(28, place, serial, &[]);
+        self.mark_visible(Endpoint::Executor(place), || format!("{attempt} runs").into());
         self.line(Endpoint::Executor(place), "up", || attempt.to_string());
         self.count("process started");
         if let Some(oracles) = self.oracles.as_mut().filter(|_| !self.unleased.contains(&attempt)) {
@@ -202,6 +203,7 @@ impl World {
         let Some(process) = self.executors[at].processes.remove(&serial) else { return };
         self.executors[at].graces.remove(&serial);
         self.mark(29, place, serial, &[]);
+        self.mark_visible(Endpoint::Executor(place), || format!("{} {event:?}", process.attempt).into());
         let failed_at =
             (!process.asked && !process.killed).then(|| self.executors[at].clock.local(self.time));
         self.availability.ended(&process.attempt, failed_at);

@@ -119,7 +119,20 @@ impl RecoverySource {
     /// # Errors
     /// If a number would overflow.
     pub fn alone(self, configured: ClusterId, storage: StorageId) -> Result<RestoredCluster, InheritError> {
-        self.alone_with(configured, storage, RestoreParams { revisions: 0, sessions: true, alone: None })
+        self.alone_skipping(configured, storage, 0)
+    }
+
+    /// Like [`alone`](Self::alone), but skips this many revisions, which lost writes may have used.
+    ///
+    /// # Errors
+    /// If a number would overflow.
+    pub fn alone_skipping(
+        self,
+        configured: ClusterId,
+        storage: StorageId,
+        revisions: u64,
+    ) -> Result<RestoredCluster, InheritError> {
+        self.alone_with(configured, storage, RestoreParams { revisions, sessions: true, alone: None })
     }
 
     /// Like [`alone`](Self::alone), for a log whose end was dropped. It skips the revisions that clients may have

@@ -101,3 +101,40 @@ fn a_master_whose_newest_log_file_is_gone_starts_only_when_all_others_answer() {
     cluster.master(other).kill();
     assert_eq!(cluster.cli().run(&["kv", "get", "a"]).ok(), "1");
 }
+
+#[test]
+fn a_recovery_can_skip_the_revisions_of_lost_writes() {
+    let put = |cluster: &Cluster, key| {
+        cluster.cli().json(&["kv", "put", key, "1"])["revision"].as_u64().expect("it is a number")
+    };
+    let mut cluster = Cluster::start(Options { masters: 1, ..Options::default() });
+    let data = cluster.data(1);
+    let kept = put(&cluster, "kept");
+    cluster.master(1).terminate();
+    cluster.master(1).start();
+    cluster.wait_ready();
+    let lost = put(&cluster, "lost");
+    cluster.master(1).kill();
+    fs::remove_file(data.join(newest(&data))).expect("it can be removed");
+
+    let repaired = wal(&data, &["repair", "--accept-loss"]);
+    assert!(repaired.stderr.contains("--bump-revision"), "{}", repaired.stderr);
+
+    let data = data.to_string_lossy();
+    let recover = |flags: &[&str]| {
+        let words = ["recover", "--data-dir", &data, "--node", "1", "--force-new-cluster", "--yes"];
+        Cli::alone().run(&[&words[..], flags].concat())
+    };
+    for invalid in ["0", "9223372036854775808"] {
+        recover(&["--bump-revision", invalid]).refused(2, &["--bump-revision", invalid]);
+    }
+    recover(&["--bump-revision", "1000", "--before", "3"]).refused(2, &["--bump-revision", "--before"]);
+    let said = recover(&["--bump-revision", "1000"]).ok();
+    assert!(said.contains("skips: 1000 revisions"), "{said}");
+
+    cluster.master(1).start();
+    cluster.wait_ready();
+    assert_eq!(cluster.cli().run(&["kv", "get", "kept"]).ok(), "1");
+    let next = put(&cluster, "next");
+    assert!(next == kept + 1_001 && next > lost, "kept {kept}, lost {lost}, next {next}");
+}

@@ -30,6 +30,9 @@ use std::{
     sync::Arc,
 };
 
+/// Clients of the etcd API read revisions as signed numbers. This leaves them half of their range.
+const LARGEST_BUMP: u64 = 1 << 62;
+
 const EXAMPLES: &str = "\
 Use this command only if a majority of the masters is permanently lost, or if a log entry crashes every master. If you can \
 restore quorum by repairing a master, do that instead: recovery permanently loses the writes that reached only the lost masters.
@@ -77,6 +80,9 @@ pub(super) struct RecoverArgs {
     /// Drop the log entry at this index and all later entries. The old files are kept in a subdirectory
     #[arg(long, value_name = "INDEX", value_parser = clap::value_parser!(u64).range(1..))]
     before: Option<u64>,
+    /// Increase the revision by this amount, to avoid reusing the revisions and fencing tokens of lost writes
+    #[arg(long, value_name = "NUMBER", conflicts_with = "before", value_parser = clap::value_parser!(u64).range(1..=LARGEST_BUMP))]
+    bump_revision: Option<u64>,
 }
 
 impl From<SurvivorError> for Failure {
@@ -126,7 +132,8 @@ impl RecoverArgs {
             return finished(&directory, &*disk, format);
         }
 
-        let salvage = dropping::examine(&disk, self.before.map(Index))?;
+        let mut salvage = dropping::examine(&disk, self.before.map(Index))?;
+        salvage.survivor.skip_revisions(self.bump_revision.unwrap_or(0));
         let found = salvage.survivor.identity.node.0;
         if found != node {
             return Err(Failure::refused(format!(
@@ -279,6 +286,9 @@ fn describe(directory: &Path, salvage: &Salvage) -> Vec<String> {
         }),
     );
     lines.extend(dropping::describe(directory, survivor));
+    if let skipped @ 1.. = survivor.skipped_revisions() {
+        lines.push(format!("skips: {skipped} revisions"));
+    }
     lines.extend(losses(salvage));
     lines.extend(salvage.check().err().map(|unfit| format!("unfit: {unfit}")));
     lines.extend(survivor.differs.as_ref().map(|said| format!("unfit: its file `differs` says: {said}")));
@@ -321,6 +331,7 @@ fn as_json(directory: &Path, salvage: &Salvage, made: Option<Identity>) -> Value
         "lost_values": salvage.lost_values,
         "lost_keys": Vec::from_iter(salvage.lost_keys.iter().map(|key| key.escape_ascii().to_string())),
         "lost_entries": salvage.lost_entries.as_ref().map(|it| json!({ "first": it.start().0, "last": it.end().0 })),
+        "bump_revision": survivor.skipped_revisions(),
         "dropped": dropping::as_json(directory, survivor),
         "recovered": made.map(|made| json!({
             "cluster": records::hex(made.cluster.0), "storage": records::hex(made.storage.0),

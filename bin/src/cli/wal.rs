@@ -240,6 +240,9 @@ fn print_report(report: &Report, format: Format) -> Result<(), Failure> {
     output::line(&lines.join("\n"))
 }
 
+const REUSED_REVISIONS: &str = "the revisions of lost writes will be used again; on a single-member cluster, prevent that \
+    before you start the master: `quorate recover --force-new-cluster --bump-revision 1000000000`";
+
 fn accept_loss(disk: &Arc<dyn Disk>, dry_run: bool) -> Result<Option<Loss>, Failure> {
     inspect::accept_loss(disk, dry_run).map_err(|error| match error {
         LossError::Survivor(SurvivorError::Open(error)) => error.into(),
@@ -287,6 +290,10 @@ impl RepairArgs {
                      behind it are not known here: if there are any, replace this master instead"
                 )
             })?;
+        }
+
+        if lost.is_some() {
+            output::note(REUSED_REVISIONS);
         }
 
         // After a dry run the log still cannot be opened, so nothing can be said about interrupted writes.

@@ -81,16 +81,18 @@ impl Salvage {
         self.lost_values > 0 || self.lost_entries.is_some()
     }
 
-    /// Like [`Survivor::check`]. A master that is alone already may be recovered to get rid of its loss,
-    /// or of the end of its log.
+    /// Like [`Survivor::check`]. A master that is alone already may be recovered to get rid of its loss
+    /// or of the end of its log, or to skip revisions.
     ///
     /// # Errors
     /// Why no cluster should go on with this directory.
     pub fn check(&self) -> Result<(), RecoveryBlocker> {
-        match self.survivor.check() {
-            Err(RecoveryBlocker::Alone(_)) if self.has_loss() || !self.survivor.dropped().is_empty() => {
-                Ok(())
-            }
+        let survivor = &self.survivor;
+        let has_purpose =
+            self.has_loss() || !survivor.dropped().is_empty() || survivor.skipped_revisions() > 0;
+
+        match survivor.check() {
+            Err(RecoveryBlocker::Alone(_)) if has_purpose => Ok(()),
             checked => checked,
         }
     }

@@ -39,6 +39,7 @@ pub struct Survivor {
     lineage: Option<ClusterOrigin>,
     /// The end of the log that an operator has asked to leave out.
     dropped: Vec<Entry>,
+    skipped_revisions: u64,
 }
 
 /// Why a directory was not examined or recovered.
@@ -123,7 +124,10 @@ pub(super) fn examine_before(
 
     let lineage = ClusterOrigin::load(&*disk)?;
     let differs = differs::said(&*disk).map_err(OpenError::from)?;
-    Ok((Survivor { identity, held, snapshot: at, torn: recovery.torn, differs, lineage, dropped }, left_out))
+    let torn = recovery.torn;
+    let survivor =
+        Survivor { identity, held, snapshot: at, torn, differs, lineage, dropped, skipped_revisions: 0 };
+    Ok((survivor, left_out))
 }
 
 impl Survivor {
@@ -139,6 +143,18 @@ impl Survivor {
     #[must_use]
     pub fn dropped(&self) -> &[Entry] {
         &self.dropped
+    }
+
+    /// Makes the recovery skip this many revisions, so that those of lost writes are not used again. A
+    /// recovery that [drops entries](Self::dropped) skips a fixed number instead.
+    pub fn skip_revisions(&mut self, count: u64) {
+        self.skipped_revisions = count;
+    }
+
+    /// The number that was given to [`skip_revisions`](Self::skip_revisions), or 0.
+    #[must_use]
+    pub fn skipped_revisions(&self) -> u64 {
+        self.skipped_revisions
     }
 
     /// Whether the log contains the address of its own node. A removed member has none there: then an operator must give it.
@@ -191,10 +207,10 @@ impl Survivor {
 
     /// The content of the new directory.
     fn heir(self, storage: StorageId) -> Result<Heir, InheritError> {
-        let Self { identity: old, held, lineage, dropped, .. } = self;
+        let Self { identity: old, held, lineage, dropped, skipped_revisions, .. } = self;
         let configured = lineage.map_or(old.cluster, |lineage| lineage.configured);
         let state::RestoredCluster { cluster, at, voters, state } = if dropped.is_empty() {
-            held.alone(configured, storage)?
+            held.alone_skipping(configured, storage, skipped_revisions)?
         } else {
             held.alone_after_cut(configured, storage)?
         };

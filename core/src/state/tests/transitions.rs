@@ -119,6 +119,8 @@ fn sets_a_state(line: &str) -> bool {
     let writes = [
         "set_state(",
         ".state = ",
+        "set_stage(",
+        ".stage = ",
         ".removing = ",
         "removing: ",
         "v2::ExecutorAbsence",

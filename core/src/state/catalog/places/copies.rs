@@ -3,7 +3,10 @@
 use super::{
     super::{
         Tables, Txn,
-        states::replica::{self, Effect, Event},
+        states::{
+            replica::{self, Effect, Event},
+            route,
+        },
         table::Segment,
     },
     table::{serves, staying},
@@ -20,7 +23,7 @@ use quorate_proto::{
 };
 
 /// The place of a flushed segment that has none yet. Until a node reports on it, each row counts with its largest size.
-pub(super) fn new_place(tables: &Tables, segment: &Segment, stage: PlaceStage) -> v2::Place {
+pub(super) fn new_place(tables: &Tables, segment: &Segment, has_predecessors: bool) -> v2::Place {
     let collection = CollectionId(segment.collection);
     let row = tables.catalog.collections.get(&collection).map_or(1, |it| row_bytes(&it.fields));
 
@@ -30,7 +33,7 @@ pub(super) fn new_place(tables: &Tables, segment: &Segment, stage: PlaceStage) -
         partition: segment.partition,
         rows: segment.rows,
         memory_bytes: segment.rows.saturating_mul(row),
-        stage: stage.into(),
+        stage: route::initial(has_predecessors).into(),
         replicas: tables.places.load(collection).map_or(0, |load| load.replicas),
     })
 }
@@ -47,9 +50,8 @@ pub(crate) fn flushed(txn: &mut Txn<'_>, segment: &Segment, is_served: bool) -> 
     // While no query node has room, a writer must not have to keep ever more.
     let waiting = tables.catalog.handing_over_in((collection, segment.channel)).count();
     let hands_over = is_served && waiting < HANDED_OVER_SEGMENTS;
-    let stage = if hands_over { PlaceStage::Standby } else { PlaceStage::Routed };
 
-    let mut place = new_place(tables, segment, stage);
+    let mut place = new_place(tables, segment, hands_over);
     fill_up(txn, &mut place);
     save(txn, place);
     hands_over
@@ -169,9 +171,8 @@ pub(super) fn save(txn: &mut Txn<'_>, mut place: v2::Place) {
 
     // A compaction stands by through a release, because only a load shows that its file can be read.
     let waits_for_load = place.replicas > 0 || !place.replaces.is_empty();
-    if place.stage() == PlaceStage::Standby && (!waits_for_load || place.copies.iter().any(serves)) {
-        take_over(txn, &mut place);
-        place.set_stage(PlaceStage::Routed);
+    if !waits_for_load || place.copies.iter().any(serves) {
+        handle_route(txn, &mut place, route::Event::Ready);
     }
 
     let old = txn.tables().places.place(id);
@@ -185,6 +186,14 @@ pub(super) fn save(txn: &mut Txn<'_>, mut place: v2::Place) {
         }
     } else if old != Some(&place) {
         txn.put(&id, place);
+    }
+}
+
+/// Raises an event of a segment's route, and carries out its effect. The caller saves the place.
+pub(super) fn handle_route(txn: &mut Txn<'_>, place: &mut v2::Place, event: route::Event) {
+    match route::apply(place, event) {
+        route::Effect::TakeOver => take_over(txn, place),
+        route::Effect::Update | route::Effect::Ignore => {}
     }
 }
 
@@ -204,11 +213,7 @@ pub(super) fn take_over(txn: &mut Txn<'_>, place: &mut v2::Place) {
 
 /// Takes a place out of the routes for good, and has its copies released.
 pub(super) fn retire(txn: &mut Txn<'_>, mut place: v2::Place) {
-    if place.stage() == PlaceStage::Standby {
-        take_over(txn, &mut place);
-    }
-
-    place.set_stage(PlaceStage::Ended);
+    handle_route(txn, &mut place, route::Event::Retired);
     place.replicas = 0;
     save(txn, place);
 }

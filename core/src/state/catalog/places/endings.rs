@@ -2,10 +2,12 @@
 
 use super::{
     super::{
-        Tables, Txn, statistics,
+        Tables, Txn,
+        states::route,
+        statistics,
         table::{IDS_OF_ENTRY, Segment, missing},
     },
-    copies::{fill_up, new_place, retire, save, take_over},
+    copies::{fill_up, handle_route, new_place, retire, save, take_over},
 };
 use crate::{
     mark::{self, CodePath},
@@ -42,7 +44,7 @@ fn is_unproven(tables: &Tables, id: u64) -> bool {
 fn unlist(txn: &mut Txn<'_>, segment: &Segment) -> v2::Place {
     let id = SegmentId(segment.id);
     let known = txn.tables().places.place(id).cloned();
-    let mut place = known.unwrap_or_else(|| new_place(txn.tables(), segment, PlaceStage::Routed));
+    let mut place = known.unwrap_or_else(|| new_place(txn.tables(), segment, false));
     place.location.clone_from(&segment.facts.location);
 
     statistics::delete(txn, id);
@@ -112,13 +114,13 @@ pub(crate) fn replace(
         }
 
         serving.push(segment.id);
-        place.set_stage(PlaceStage::Replaced);
+        handle_route(txn, &mut place, route::Event::Compacted);
         place.replicas = replicas;
         fill_up(txn, &mut place);
         save(txn, place);
     }
 
-    let mut place = new_place(txn.tables(), &new, PlaceStage::Standby);
+    let mut place = new_place(txn.tables(), &new, true);
     place.replaces = serving;
     // A collection that is not loaded may never be.
     if request.verified && replicas == 0 {

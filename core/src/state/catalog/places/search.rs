@@ -18,7 +18,7 @@ use crate::{
 use pb::SegmentState;
 use quorate_proto::{
     message, v1 as pb,
-    v2::{self, CopyState, PlaceStage},
+    v2::{self, CopyState},
 };
 
 /// After so many segments of a collection that find no room, its larger ones are not tried.
@@ -123,7 +123,7 @@ fn follow_load(txn: &mut Txn<'_>, id: SegmentId, replicas: u32) -> usize {
     }
 
     if let Some(segment) = tables.catalog.segments.get(&id).filter(|it| it.state() == SegmentState::Flushed) {
-        let mut place = new_place(tables, segment, PlaceStage::Routed);
+        let mut place = new_place(tables, segment, false);
         fill_up(txn, &mut place);
         save(txn, place);
     }

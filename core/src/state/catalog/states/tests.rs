@@ -1,6 +1,6 @@
-//! The transition tables of segments and replicas.
+//! The transition tables of segments, replicas and routes.
 
-use super::{replica, segment};
+use super::{replica, route, segment};
 use crate::{
     state::tests::transitions::Machine,
     types::{Index, ParticipantId},
@@ -60,5 +60,27 @@ fn a_replica_follows_its_table_and_diagram() {
         ("node gone", NodeGone, &[Loaded], Loaded, Delete),
         ("node gone", NodeGone, &[Leaving], Leaving, Delete),
         ("node gone", NodeGone, &[Releasing], Releasing, Delete),
+    ]);
+}
+
+#[test]
+fn a_route_follows_its_table_and_diagram() {
+    use route::{Effect::*, Event::*};
+    use v2::PlaceStage::{Ended, Replaced, Routed, Standby};
+
+    let machine = Machine {
+        source: include_str!("route.rs"),
+        initial: route::initial(true),
+        states: &[Standby, Routed, Replaced, Ended],
+        transition: route::transition,
+        is_possible: route::is_possible,
+        ignore: Ignore,
+        delete: None,
+    };
+    machine.check(&[
+        ("ready", Ready, &[Standby], Routed, TakeOver),
+        ("compacted", Compacted, &[Routed], Replaced, Update),
+        ("retired", Retired, &[Standby], Ended, TakeOver),
+        ("retired", Retired, &[Routed, Replaced], Ended, Update),
     ]);
 }

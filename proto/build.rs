@@ -1,9 +1,11 @@
 //! Compiles the .proto files with protox, so that no protoc has to be installed.
 
 mod over_bytes;
+mod requests;
 
 use heck::ToUpperCamelCase as _;
 use over_bytes::OverBytes;
+use protox::prost_reflect::DescriptorPool;
 use std::{env, error::Error, fs, io::Write as _, path::PathBuf};
 
 const FILES: [&str; 55] = [
@@ -94,8 +96,10 @@ fn main() -> Result<(), Box<dyn Error>> {
 /// Writes the code into `OUT_DIR`. `tests/public-items` calls this too, to read the types that programs get.
 pub(crate) fn generate(has_clients: bool, has_servers: bool) -> Result<(), Box<dyn Error>> {
     let out = PathBuf::from(env::var_os("OUT_DIR").ok_or("OUT_DIR is not set")?);
-    let descriptors = protox::compile(FILES, ["proto"])?;
+    let mut descriptors = protox::compile(FILES, ["proto"])?;
     fs::write(out.join("quorate.bin"), protox::prost::Message::encode_to_vec(&descriptors))?;
+    let pool = DescriptorPool::from_file_descriptor_set(descriptors.clone())?;
+    requests::rename(&mut descriptors);
 
     let mut config = prost_build::Config::new();
     config.bytes(["."]).type_attribute(GROWING, "#[non_exhaustive]");
@@ -117,5 +121,7 @@ pub(crate) fn generate(has_clients: bool, has_servers: bool) -> Result<(), Box<d
             writeln!(code, "crate::wire::implement_wire!({});", message.name().to_upper_camel_case())?;
         }
     }
-    Ok(())
+
+    let mut code = fs::File::options().append(true).open(out.join("quorate.v2.rs"))?;
+    Ok(writeln!(code, "{}", requests::generate(&pool))?)
 }

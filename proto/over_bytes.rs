@@ -1,12 +1,12 @@
 //! Part of the build script. It makes tonic's generated clients and servers call `src/rpc`, which works on encoded messages.
 //!
 //! As generated, every method instantiates tonic's framing, streams and bodies for its own pair of messages. With more than a
-//! hundred methods, that is a quarter of the server's code. Only function bodies are replaced, so the generated API is unchanged.
+//! hundred methods, that is a quarter of the server's code. Only function bodies are written, so the generated API is unchanged.
 //! Methods that expose a typed `tonic::Streaming` keep tonic's code.
 
 use prost_build::{Method, Service, ServiceGenerator};
 use quote::{ToTokens as _, format_ident};
-use syn::{Expr, ExprMatch, ImplItem, ImplItemFn, Item, Lit, Pat, Stmt, parse_quote};
+use syn::{Expr, ExprMatch, ImplItem, ImplItemFn, Item, Lit, Pat, Stmt, TraitItem, parse_quote};
 
 const LAYOUT: &str = "tonic generates the layout that proto/over_bytes.rs expects";
 
@@ -27,6 +27,9 @@ impl ServiceGenerator for OverBytes {
                 rewrite_client(&service, items);
             } else {
                 rewrite_server(&service, items);
+                if service.package == "quorate.v2" {
+                    provide_defaults(&service, items);
+                }
             }
         }
         code.push_str(&file.to_token_stream().to_string());
@@ -68,6 +71,26 @@ fn rewrite_server(service: &Service, items: &mut [Item]) {
         };
     };
     statements.insert(0, settings);
+}
+
+/// Gives each unary method a default, so that a new method does not break a user's implementation of the service.
+fn provide_defaults(service: &Service, items: &mut [Item]) {
+    let members =
+        items.iter_mut().find_map(|item| if let Item::Trait(it) = item { Some(&mut it.items) } else { None });
+
+    for member in members.expect(LAYOUT) {
+        let TraitItem::Fn(function) = member else { continue };
+        let method = service.methods.iter().find(|it| function.sig.ident == it.name).expect(LAYOUT);
+
+        if !method.client_streaming && !method.server_streaming {
+            let message = format!("this server does not implement {}", path(service, method));
+            function.semi_token = None;
+            function.default = Some(parse_quote!({
+                drop(request);
+                Err(tonic::Status::unimplemented(#message))
+            }));
+        }
+    }
 }
 
 /// The function with this name in any `impl` block among the items.

@@ -53,12 +53,12 @@ pub(crate) async fn call_with_tail<C: Call>(
 /// Makes a request of `quorate.v2`, which is answered as its counterpart `C` of `quorate.v1` is, and with a tail.
 pub(crate) async fn call_v2<C: Call>(
     cluster: &Client,
-    request: v2::AddedRequest,
+    request: v2::Request,
 ) -> Result<(C::Reply, v2::ReplyTail), ClientError> {
     parts::<C>(cluster.call_with_tail(request).await?)
 }
 
-fn parts<C: Call>(reply: v2::FullReply) -> Result<(C::Reply, v2::ReplyTail), ClientError> {
+fn parts<C: Call>(reply: v2::Reply) -> Result<(C::Reply, v2::ReplyTail), ClientError> {
     let (released, tail) = reply.into_parts();
     let Some(answer) = released.body.and_then(C::reply) else {
         let message = "the master's answer is that of another kind of request".to_owned();
@@ -333,7 +333,7 @@ impl MasterLink for Masters {
         reply
     }
 
-    async fn request_added(&self, request: v2::AddedRequest, timeout: Duration) -> Option<v2::FullReply> {
+    async fn request_added(&self, request: v2::Request, timeout: Duration) -> Option<v2::Reply> {
         self.client.request_with_tail(request.into(), timeout).await
     }
 

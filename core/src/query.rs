@@ -2,7 +2,7 @@
 
 use quorate_proto::{
     v1::{self as pb, client_request::Body},
-    v2::{self, added_request::Body as BodyV2},
+    v2::{self, request::Body as BodyV2},
 };
 
 /// Declares [`Query`]. Each row is a case of its package's request message.

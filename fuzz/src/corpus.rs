@@ -479,7 +479,7 @@ fn v2_messages() -> Vec<Seed> {
     tail.wanted = Some(definition);
     let mut reply = v2::ForwardReply::default();
     reply.id = 1;
-    reply.reply = Some(v2::FullReply::new(pb::ClientReply::default(), tail));
+    reply.reply = Some(v2::Reply::new(pb::ClientReply::default(), tail));
 
     let mut batch = v2::PeerBatch::default();
     for body in [v2::envelope::Body::Forward(forward), v2::envelope::Body::ForwardReply(reply)] {

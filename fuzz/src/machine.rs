@@ -18,7 +18,7 @@ use quorate_core::{
 };
 use quorate_proto::{
     v1 as pb,
-    v2::{self, added_request::Body as BodyV2},
+    v2::{self, request::Body as BodyV2},
 };
 use std::sync::{Arc, LazyLock};
 
@@ -183,7 +183,7 @@ impl Machine {
     }
 
     /// Like [`ask`](Self::ask), for a request of `quorate.v2`.
-    fn ask_v2(&mut self, mut request: v2::AddedRequest, caller: Option<Arc<pb::Caller>>) {
+    fn ask_v2(&mut self, mut request: v2::Request, caller: Option<Arc<pb::Caller>>) {
         if let Some(id) = request.id_field_mut() {
             *id = Some(pb::RequestId { session: self.session.0, sequence: 1, lowest_open: 1 });
         }

@@ -532,7 +532,7 @@ async fn a_job_with_a_tail_is_applied_and_read_through_a_follower() {
     .await;
 
     let mut apply = apply_with_a_tail();
-    client.call_with_tail(v2::AddedRequest::from(apply.clone())).await.unwrap();
+    client.call_with_tail(v2::Request::from(apply.clone())).await.unwrap();
 
     let get = pb::GetJobRequest { id: "web".into(), ..Default::default() };
     let read = client.call_with_tail(pb::ClientRequest { body: Some(get.clone().into()) }).await;
@@ -548,7 +548,7 @@ async fn a_job_with_a_tail_is_applied_and_read_through_a_follower() {
     by_id.id = "web".into();
     apply.definition = jobs.get(by_id).await.unwrap().into_inner().definition;
     assert_eq!(apply.definition, Some(definition));
-    let again = client.call_with_tail(v2::AddedRequest::from(apply)).await.unwrap().into_parts().0;
+    let again = client.call_with_tail(v2::Request::from(apply)).await.unwrap().into_parts().0;
     let Some(pb::client_reply::Body::JobChange(change)) = again.body else { panic!("{again:?}") };
     assert_eq!(v2::JobChange::from(change).effect(), v2::JobEffect::Unspecified);
 
@@ -562,11 +562,11 @@ async fn a_job_with_a_tail_is_applied_and_read_through_a_follower() {
 async fn the_stream_of_calls_refuses_single_requests_and_goes_on() {
     let cluster = Cluster::start("calls").await;
     let leader = cluster.leader(&cluster.client()).await;
-    let newer = |number, request: v2::AddedRequest| {
+    let newer = |number, request: v2::Request| {
         let mut bytes = request.encode_to_vec();
         prost::encoding::bool::encode(99, &true, &mut bytes);
 
-        let mut numbered = v2::NumberedAddedRequest::default();
+        let mut numbered = v2::NumberedRequest::default();
         numbered.number = number;
         numbered.request = bytes.into();
         numbered

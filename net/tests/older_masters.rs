@@ -36,7 +36,7 @@ struct Notes {
     /// How often a stream of `quorate.v2` was asked for.
     probes: AtomicUsize,
     released: Mutex<Vec<Ask>>,
-    added: Mutex<Vec<v2::AddedRequest>>,
+    added: Mutex<Vec<v2::Request>>,
 }
 
 fn numbered(number: u64, body: Reply) -> pb::NumberedReply {
@@ -108,7 +108,7 @@ impl v2::calls_server::Calls for Master {
         let replies = request.into_inner().map_ok(move |batch| {
             let mut replies = v2::ReplyBatch::default();
             for asked in batch.added {
-                lock(&notes.added).push(v2::AddedRequest::decode(asked.request).unwrap());
+                lock(&notes.added).push(v2::Request::decode(asked.request).unwrap());
                 replies.replies.push(numbered(asked.number, Reply::Heartbeat(pb::HeartbeatReply::default())));
             }
             replies
@@ -117,7 +117,7 @@ impl v2::calls_server::Calls for Master {
     }
 }
 
-fn apply_service(tasks: u32) -> v2::AddedRequest {
+fn apply_service(tasks: u32) -> v2::Request {
     let mut request = v2::ApplyJobRequest::default();
     request.id = "web".into();
 
@@ -128,7 +128,7 @@ fn apply_service(tasks: u32) -> v2::AddedRequest {
     request.into()
 }
 
-fn heartbeat() -> v2::AddedRequest {
+fn heartbeat() -> v2::Request {
     let mut request = v2::HeartbeatRequest::default();
     request.released = Some(pb::HeartbeatRequest { executor: 3, ..Default::default() });
     request.level = 10;

@@ -6,6 +6,7 @@
 pub mod calls;
 pub mod etcd;
 mod jobs;
+mod released;
 #[cfg(feature = "grpc-client")]
 mod rpc;
 mod sources;
@@ -57,6 +58,11 @@ mod generated {
         /// The part of the API whose types can grow. They are `#[non_exhaustive]`: begin with `default()`, and set the fields.
         pub mod v2 {
             package!("quorate.v2");
+
+            #[doc(no_inline)]
+            pub use crate::released::{
+                AddedRequest, FullReply, FullRequest, NumberedAddedRequest, added_request, full_request,
+            };
         }
     }
     /// gRPC's own service for load balancers and probes.

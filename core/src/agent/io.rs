@@ -18,7 +18,7 @@ pub enum ExecutorInput {
         /// The key of the request.
         key: RequestKey,
         /// The answer.
-        reply: Option<Box<v2::FullReply>>,
+        reply: Option<Box<v2::Reply>>,
     },
     /// Like an [`AgentInput::Call`] that hands an attempt over, with the tail of its job.
     PreDispatch {
@@ -59,7 +59,7 @@ pub enum ExecutorOutput {
         /// Comes back with the reply.
         key: RequestKey,
         /// What to ask.
-        request: Box<v2::AddedRequest>,
+        request: Box<v2::Request>,
         /// How long to wait.
         timeout: Duration,
     },

@@ -520,7 +520,7 @@ impl Agent {
     }
 
     /// Like [`ask`](Self::ask), for a request of `quorate.v2`.
-    fn ask_v2(&mut self, request: v2::AddedRequest, timeout: Duration) -> RequestKey {
+    fn ask_v2(&mut self, request: v2::Request, timeout: Duration) -> RequestKey {
         self.last_key = self.last_key.next();
         let request = Box::new(request);
         self.outputs.push_back(ExecutorOutput::Request { key: self.last_key, request, timeout });

@@ -15,7 +15,7 @@ use crate::{
 };
 use quorate_proto::{
     v1::{self as pb, client_request::Body},
-    v2::{self, added_request::Body as BodyV2},
+    v2::{self, request::Body as BodyV2},
     wire::Wire as _,
 };
 
@@ -170,7 +170,7 @@ impl LogCommand {
     ///
     /// # Errors
     /// A refusal that names the field, its value, and what would be right.
-    pub fn from_v2(request: &v2::AddedRequest) -> Result<Option<(Option<RequestId>, Self)>, pb::Refusal> {
+    pub fn from_v2(request: &v2::Request) -> Result<Option<(Option<RequestId>, Self)>, pb::Refusal> {
         let size = request.encoded_len();
         if size > REQUEST_BYTES {
             return Err(invalid(format!("request has {size} bytes: {REQUEST_BYTES} is the limit")));
@@ -214,7 +214,7 @@ impl LogCommand {
 }
 
 /// A checked request as it goes into the log. Its id is in the entry's header, and the leader sets the time.
-fn catalog_v2(request: impl Into<v2::AddedRequest>) -> LogCommand {
+fn catalog_v2(request: impl Into<v2::Request>) -> LogCommand {
     let mut request = Box::new(request.into());
     if let Some(id) = request.id_field_mut() {
         *id = None;

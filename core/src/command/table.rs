@@ -253,9 +253,9 @@ macro_rules! with_commands {
                 => 98, (Catalog, TIMESTAMPS_LEVEL, Masters, grows: false, reads_values: false);
 
             /// A `quorate.v2` request that changes the catalog, with the leader's timestamp.
-            CatalogV2 { request: Box<v2::AddedRequest> as message, at: Timestamp as plain }
+            CatalogV2 { request: Box<v2::Request> as message, at: Timestamp as plain }
                 => 288, (Catalog, V2_LEVEL, Sender::client(request.id_field().is_some()),
-                    grows: matches!(request.body, Some(v2::added_request::Body::Load(_))),
+                    grows: matches!(request.body, Some(v2::request::Body::Load(_))),
                     reads_values: false);
 
             /// Publishes the lowest ticks of all proxies and of all writers (0 if there is no writer).

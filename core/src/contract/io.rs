@@ -19,7 +19,7 @@ pub enum NodeInput {
     /// Like [`Input::Peer`].
     Peer(Box<v2::Envelope>),
     /// Like [`Input::RequestAs`]: the key that comes back with the reply, who asks if that is known, and what.
-    Request(RequestKey, Option<Arc<pb::Caller>>, Box<v2::AddedRequest>),
+    Request(RequestKey, Option<Arc<pb::Caller>>, Box<v2::Request>),
     /// The [history](crate::Node::history) of a master of another cluster.
     History(Box<v2::History>),
     /// What the driver has [stored](crate::Node::poll_provenance). It comes before all other inputs.

@@ -35,7 +35,7 @@ impl Node {
             Requester::Peer { node, id } if self.shares_v2_with(node) => {
                 let mut answer = v2::ForwardReply::default();
                 answer.id = id;
-                answer.reply = Some(v2::FullReply::new(reply, *tail));
+                answer.reply = Some(v2::Reply::new(reply, *tail));
                 self.send_v2(node, v2::envelope::Body::ForwardReply(answer));
             }
             // Below this level, a tail has only the progress of subtasks, which the reply says in words as

@@ -43,7 +43,7 @@ impl Ticket {
         Self { id, digest: digest(1, &request) }
     }
 
-    fn of_v2(id: RequestId, mut request: v2::AddedRequest) -> Self {
+    fn of_v2(id: RequestId, mut request: v2::Request) -> Self {
         // During an upgrade, a client or a follower may translate some of the tries to `quorate.v1`.
         if let Ok(Some(released)) = request.to_released() {
             return Self::of_v1(id, released);

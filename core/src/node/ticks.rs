@@ -13,7 +13,7 @@ use crate::{
 use pb::{Feed, ParticipantRole as Role, client_reply::Body as Reply, client_request::Body as Request};
 use quorate_proto::{
     message, v1 as pb,
-    v2::{self, added_request::Body as RequestV2, catalog_answer::Answer},
+    v2::{self, catalog_answer::Answer, request::Body as RequestV2},
 };
 
 /// A query node has no tick, so it sends a heartbeat so many times in its lease.

@@ -9,7 +9,7 @@ use crate::{
 };
 use quorate_proto::{
     v1::{self as pb, client_request::Body},
-    v2::{self, added_request::Body as BodyV2},
+    v2::{self, request::Body as BodyV2},
     wire::Wire as _,
 };
 
@@ -18,7 +18,7 @@ use quorate_proto::{
 #[allow(clippy::large_enum_variant, reason = "a box would cost each forwarded put an allocation")]
 pub(super) enum Request {
     V1(pb::ClientRequest),
-    V2(Box<v2::AddedRequest>),
+    V2(Box<v2::Request>),
 }
 
 impl Request {

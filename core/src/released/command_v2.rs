@@ -53,7 +53,7 @@ pub enum AddedCommand {
     #[non_exhaustive]
     Catalog {
         /// It is checked, and its id is in the entry's header.
-        request: v2::AddedRequest,
+        request: v2::Request,
         /// The leader's timestamp.
         at: Timestamp,
     },
@@ -95,9 +95,7 @@ impl AddedCommand {
     ///
     /// # Errors
     /// A refusal that names the field, its value, and what would be right.
-    pub fn from_request(
-        request: &v2::AddedRequest,
-    ) -> Result<Option<(Option<RequestId>, Self)>, pb::Refusal> {
+    pub fn from_request(request: &v2::Request) -> Result<Option<(Option<RequestId>, Self)>, pb::Refusal> {
         Ok(LogCommand::from_v2(request)?.map(|(id, command)| (id, Self::narrow(command))))
     }
 

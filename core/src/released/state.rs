@@ -98,7 +98,7 @@ impl State {
 
     /// The former name of [`query_v2`](Self::query_v2).
     #[must_use]
-    pub fn query_added(&self, request: &v2::AddedRequest) -> (pb::ClientReply, v2::ReplyTail) {
+    pub fn query_added(&self, request: &v2::Request) -> (pb::ClientReply, v2::ReplyTail) {
         self.query_v2(request)
     }
 

@@ -45,7 +45,7 @@ pub(crate) enum Event {
     /// From an executor to any master.
     Ask { executor: usize, run: u64, key: RequestKey, request: AnyRequest },
     /// The answer to an `Ask`. `None`: there will be none.
-    Answer { executor: usize, run: u64, key: RequestKey, reply: Option<Box<v2::FullReply>> },
+    Answer { executor: usize, run: u64, key: RequestKey, reply: Option<Box<v2::Reply>> },
     /// From a master to an executor.
     Call { master: usize, run: u64, key: CallKey, address: String, call: Call },
     /// How a `Call` ended.

@@ -310,7 +310,7 @@ impl World {
         index: usize,
         run: u64,
         key: RequestKey,
-        reply: Option<Box<v2::FullReply>>,
+        reply: Option<Box<v2::Reply>>,
     ) {
         if !self.executors[index].waits(run, key) {
             return;
@@ -409,8 +409,7 @@ impl World {
                 self.call(index, (0, 0, CallKey(0)), call);
             }
         } else if let Some(key) = self.executors[index].asked.keys().next_back().copied() {
-            let reply =
-                pb::ClientReply::decode(bytes).map(Into::into).or_else(|_| v2::FullReply::decode(bytes));
+            let reply = pb::ClientReply::decode(bytes).map(Into::into).or_else(|_| v2::Reply::decode(bytes));
             let Ok(reply) = reply else { return };
             let run = self.executors[index].run;
             self.answer_executor(index, run, key, Some(Box::new(reply)));

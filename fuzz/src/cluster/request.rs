@@ -9,7 +9,7 @@ use prost::Message as _;
 use quorate_core::{Input, NodeInput, types::RequestKey};
 use quorate_proto::{
     v1::{self as pb, client_reply::Body as Reply, client_request::Body as Request},
-    v2::{self, added_request::Body as BodyV2},
+    v2::{self, request::Body as BodyV2},
 };
 use std::sync::Arc;
 
@@ -85,7 +85,7 @@ impl World {
     ) {
         match self.askers.remove(&(master, key)) {
             Some(Asker::Executor { executor, run, key }) => {
-                let reply = Some(Box::new(v2::FullReply::new(reply, tail)));
+                let reply = Some(Box::new(v2::Reply::new(reply, tail)));
                 self.events.push_back(Event::Answer { executor, run, key, reply });
             }
             Some(Asker::Client { id, fresh, least }) => {

@@ -43,7 +43,7 @@ pub(super) const KINDS: &[KindV2] = &[
 /// What a state answers to a read of `quorate.v2`.
 fn answer<C: CallV2>(state: &State, request: C) -> Option<C::Reply> {
     let (reply, tail) = state.query_v2(&request.into());
-    C::reply(v2::FullReply::new(reply, tail))
+    C::reply(v2::Reply::new(reply, tail))
 }
 
 fn segments(state: &State) -> Vec<pb::Segment> {

@@ -9,7 +9,7 @@ impl Client {
     ///
     /// # Errors
     /// See [`ClientError`].
-    pub async fn call_full(&self, request: impl Into<v2::FullRequest>) -> Result<v2::FullReply, ClientError> {
+    pub async fn call_full(&self, request: impl Into<v2::AnyRequest>) -> Result<v2::Reply, ClientError> {
         self.call_with_tail(request).await
     }
 
@@ -22,7 +22,7 @@ impl Client {
     }
 
     /// The former name of [`request_with_tail`](Self::request_with_tail).
-    pub async fn request_full(&self, request: v2::FullRequest, timeout: Duration) -> Option<v2::FullReply> {
+    pub async fn request_full(&self, request: v2::AnyRequest, timeout: Duration) -> Option<v2::Reply> {
         self.request_with_tail(request, timeout).await
     }
 }

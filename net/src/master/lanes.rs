@@ -336,8 +336,8 @@ pub(crate) fn request_lane(request: &Asked) -> InputLane {
     }
 }
 
-fn v2_lane(request: &v2::AddedRequest) -> InputLane {
-    use v2::added_request::Body;
+fn v2_lane(request: &v2::Request) -> InputLane {
+    use v2::request::Body;
     let renews = matches!(
         request.body,
         Some(Body::Heartbeat(_) | Body::WorkerHeartbeat(_) | Body::ParticipantHeartbeat(_))
@@ -493,7 +493,7 @@ mod tests {
     #[test]
     fn v2_heartbeats_are_keep_alives_also_when_they_are_forwarded() {
         for (request, lane) in [
-            (v2::AddedRequest::from(v2::HeartbeatRequest::default()), InputLane::KeepAlive),
+            (v2::Request::from(v2::HeartbeatRequest::default()), InputLane::KeepAlive),
             (v2::WorkerHeartbeatRequest::default().into(), InputLane::KeepAlive),
             (v2::SkipRequest::default().into(), InputLane::Request),
         ] {

@@ -6,7 +6,7 @@ use quorate_proto::{v1 as pb, v2, wire::Wire as _};
 #[derive(Debug)]
 pub(crate) enum Asked {
     V1(Box<pb::ClientRequest>),
-    V2(Box<v2::AddedRequest>),
+    V2(Box<v2::Request>),
 }
 
 impl From<pb::ClientRequest> for Asked {
@@ -20,7 +20,7 @@ impl Asked {
         pb::ClientRequest { body: Some(body.into()) }.into()
     }
 
-    pub(crate) fn v2(request: impl Into<v2::AddedRequest>) -> Self {
+    pub(crate) fn v2(request: impl Into<v2::Request>) -> Self {
         Self::V2(Box::new(request.into()))
     }
 

@@ -261,7 +261,7 @@ impl<M: SkippableMigration> Driver<M> {
     fn ask(
         &mut self,
         number: u64,
-        answer: impl Future<Output = Result<v2::FullReply, ClientError>> + Send + 'static,
+        answer: impl Future<Output = Result<v2::Reply, ClientError>> + Send + 'static,
     ) {
         let events = self.events.clone();
         self.request = Tasks::default();
@@ -312,6 +312,6 @@ impl<M: SkippableMigration> Driver<M> {
     }
 }
 
-fn without_tail(reply: Reply) -> v2::FullReply {
+fn without_tail(reply: Reply) -> v2::Reply {
     pb::ClientReply { index: 0, body: Some(reply) }.into()
 }

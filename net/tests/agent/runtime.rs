@@ -169,8 +169,8 @@ impl MasterLink for WithTails {
         self.0.request(request, timeout).await
     }
 
-    async fn request_added(&self, request: v2::AddedRequest, timeout: Duration) -> Option<v2::FullReply> {
-        let Some(v2::added_request::Body::Heartbeat(beat)) = &request.body else { panic!("{request:?}") };
+    async fn request_added(&self, request: v2::Request, timeout: Duration) -> Option<v2::Reply> {
+        let Some(v2::request::Body::Heartbeat(beat)) = &request.body else { panic!("{request:?}") };
         self.0.with(|known| known.level = Some(beat.level));
 
         let reply = self.0.request(request.to_released().unwrap().unwrap(), timeout).await?;
@@ -183,7 +183,7 @@ impl MasterLink for WithTails {
             own.tail = Some(tail());
             tails.attempts.push(own);
         }
-        Some(v2::FullReply::new(reply, tails))
+        Some(v2::Reply::new(reply, tails))
     }
 }
 

@@ -2,19 +2,19 @@
 
 use crate::{
     v1::{self, client_reply::Body},
-    v2::{self, AddedRequest, FullReply, catalog_answer::Answer},
+    v2::{self, Reply, Request, catalog_answer::Answer},
 };
 
 /// How often a participant sends `Tick` of `quorate.v1`, in milliseconds.
 pub const TICK_PERIOD_MS: u64 = 200;
 
 /// A request of `quorate.v2` with the reply that its service gives.
-pub trait CallV2: Into<AddedRequest> {
+pub trait CallV2: Into<Request> {
     /// The reply message.
     type Reply;
 
     /// Takes the message out of a reply. `None` if it is the reply to another kind of request.
-    fn reply(reply: FullReply) -> Option<Self::Reply>;
+    fn reply(reply: Reply) -> Option<Self::Reply>;
 }
 
 /// Declares the calls whose answer is in the tail.
@@ -23,21 +23,8 @@ macro_rules! reads {
         impl CallV2 for v2::$request {
             type Reply = v2::$reply;
 
-            fn reply(reply: FullReply) -> Option<v2::$reply> {
+            fn reply(reply: Reply) -> Option<v2::$reply> {
                 if let Answer::$variant(answer) = reply.tail?.catalog?.answer? { Some(answer) } else { None }
-            }
-        }
-    )*};
-}
-
-/// Declares the changes whose answer says nothing. A session keeps only replies of `quorate.v1`, so an empty one stands for it.
-macro_rules! done {
-    ($($request:ident,)*) => {$(
-        impl CallV2 for v2::$request {
-            type Reply = v2::Done;
-
-            fn reply(reply: FullReply) -> Option<v2::Done> {
-                matches!(reply.released?.body?, Body::Configure(_)).then_some(v2::Done {})
             }
         }
     )*};
@@ -53,22 +40,35 @@ reads! {
     ListGarbage(ListGarbageRequest) => ListGarbageReply,
 }
 
-done! {
-    ConfigureTicksRequest,
-    LoadRequest,
-    ReleaseRequest,
-    ReportCopiesRequest,
-    DrainQueryNodeRequest,
-    DeleteSegmentRequest,
-    ForgetGarbageRequest,
-    NoteBackupRequest,
-    EndLoginRequest,
+impl Reply {
+    /// The response to a change that returns nothing. A session keeps only replies of `quorate.v1`, so an
+    /// empty one stands for it.
+    pub(crate) fn into_done(self) -> Option<v2::Done> {
+        matches!(self.released?.body?, Body::Configure(_)).then_some(v2::Done {})
+    }
+}
+
+// The build script writes the same for each request whose service method returns `Done`. These two have no method.
+impl CallV2 for v2::NoteBackupRequest {
+    type Reply = v2::Done;
+
+    fn reply(reply: Reply) -> Option<v2::Done> {
+        reply.into_done()
+    }
+}
+
+impl CallV2 for v2::EndLoginRequest {
+    type Reply = v2::Done;
+
+    fn reply(reply: Reply) -> Option<v2::Done> {
+        reply.into_done()
+    }
 }
 
 impl CallV2 for v2::GetVersionRequest {
     type Reply = v2::JobDefinition;
 
-    fn reply(reply: FullReply) -> Option<Self::Reply> {
+    fn reply(reply: Reply) -> Option<Self::Reply> {
         reply.tail?.version
     }
 }
@@ -76,7 +76,7 @@ impl CallV2 for v2::GetVersionRequest {
 impl CallV2 for v2::JoinRequest {
     type Reply = v1::Participant;
 
-    fn reply(reply: FullReply) -> Option<Self::Reply> {
+    fn reply(reply: Reply) -> Option<Self::Reply> {
         if let Body::Participant(participant) = reply.released?.body? { Some(participant) } else { None }
     }
 }
@@ -84,7 +84,7 @@ impl CallV2 for v2::JoinRequest {
 impl CallV2 for v2::ReportChannelRequest {
     type Reply = v2::ReportChannelReply;
 
-    fn reply(reply: FullReply) -> Option<Self::Reply> {
+    fn reply(reply: Reply) -> Option<Self::Reply> {
         let v1::ClientReply { index, body } = reply.released?;
         let Body::ReportRows(v1::ReportRowsReply { flush, gone }) = body? else { return None };
         Some(Self::Reply { store: flush, forget: gone, version: index })
@@ -94,7 +94,7 @@ impl CallV2 for v2::ReportChannelRequest {
 impl CallV2 for v2::ReplaceSegmentsRequest {
     type Reply = v1::Segment;
 
-    fn reply(reply: FullReply) -> Option<Self::Reply> {
+    fn reply(reply: Reply) -> Option<Self::Reply> {
         if let Body::ListSegments(mut list) = reply.released?.body? { list.segments.pop() } else { None }
     }
 }
@@ -102,7 +102,7 @@ impl CallV2 for v2::ReplaceSegmentsRequest {
 impl CallV2 for v2::ParticipantHeartbeatRequest {
     type Reply = v2::ParticipantHeartbeatReply;
 
-    fn reply(reply: FullReply) -> Option<Self::Reply> {
+    fn reply(reply: Reply) -> Option<Self::Reply> {
         let answer = reply.tail.and_then(|tail| tail.catalog?.answer);
 
         match (answer, reply.released?.body?) {

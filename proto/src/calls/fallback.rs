@@ -2,10 +2,10 @@
 
 use crate::{
     v1,
-    v2::{self, AddedRequest, JobDefinition, added_request::Body},
+    v2::{self, JobDefinition, Request, request::Body},
 };
 
-impl AddedRequest {
+impl Request {
     /// The request of `quorate.v1` that does the same, for masters below feature level 10. `None`: there is none.
     ///
     /// # Errors
@@ -33,30 +33,7 @@ impl AddedRequest {
                 tick,
                 channels,
             })) => channels.is_empty().then(|| v1::TickRequest { participant, tick }.into()),
-            Some(
-                Body::Skip(_)
-                | Body::ReportChannel(_)
-                | Body::ListChannels(_)
-                | Body::GetTicks(_)
-                | Body::ConfigureTicks(_)
-                | Body::Describe(_)
-                | Body::GetSegment(_)
-                | Body::Load(_)
-                | Body::Release(_)
-                | Body::ReportCopies(_)
-                | Body::ListQueryNodes(_)
-                | Body::DrainQueryNode(_)
-                | Body::GetRoutes(_)
-                | Body::ReplaceSegments(_)
-                | Body::DeleteSegment(_)
-                | Body::ListGarbage(_)
-                | Body::ForgetGarbage(_)
-                | Body::NoteBackup(_)
-                | Body::EndLogin(_)
-                | Body::PutBatch(_)
-                | Body::FreeCompacted(_)
-                | Body::GetVersion(_),
-            ) => None,
+            Some(_) => None,
             // Every master refuses the empty request.
             None => return Ok(Some(v1::ClientRequest::default())),
         };

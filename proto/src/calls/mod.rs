@@ -1,7 +1,7 @@
 //! The list of all requests: the variant of `ClientRequest` that carries each, and its reply.
 //!
-//! The services, the client library, the simulator and the fuzz targets use it. The list is closed: a new request is an
-//! [`AddedRequest`](crate::v2::AddedRequest).
+//! The services, the client library, the simulator and the fuzz targets use it. The list is closed: a new request is a
+//! [`v2::Request`](crate::v2::Request).
 
 mod catalog;
 mod fallback;

@@ -2,16 +2,16 @@
 
 use crate::{
     v1,
-    v2::{self, FullReply, JobDefinition},
+    v2::{self, JobDefinition, Reply},
 };
 
-impl From<v1::ClientReply> for FullReply {
+impl From<v1::ClientReply> for Reply {
     fn from(released: v1::ClientReply) -> Self {
         Self { released: Some(released), tail: None }
     }
 }
 
-impl FullReply {
+impl Reply {
     /// A reply with its tail. An empty tail is left out.
     #[must_use]
     pub fn new(released: v1::ClientReply, tail: v2::ReplyTail) -> Self {

@@ -11,12 +11,12 @@ use quorate_core::{
 use quorate_proto::{
     etcd::{PutRequest, TxnRequest, request_op},
     message, v1 as pb,
-    v2::{self, added_request::Body as AskV2},
+    v2::{self, request::Body as AskV2},
 };
 use std::borrow::Cow;
 
 /// Where a master may carry a request out in `quorate.v1`, this is that very request.
-pub(crate) fn of_request(request: &v2::AddedRequest) -> pb::ClientRequest {
+pub(crate) fn of_request(request: &v2::Request) -> pb::ClientRequest {
     let specification = |definition: Option<v2::JobDefinition>| {
         let parts = definition.map(|it| it.split().expect("simulated users send valid definitions"));
         parts.map(|(specification, _)| specification)

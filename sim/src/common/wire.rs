@@ -17,7 +17,7 @@ pub(crate) enum Either<V1, V2> {
 }
 
 /// The request of a client.
-pub(crate) type Request = Either<pb::client_request::Body, v2::AddedRequest>;
+pub(crate) type Request = Either<pb::client_request::Body, v2::Request>;
 
 impl<V1: Wire, V2: Wire> Either<V1, V2> {
     pub(crate) fn decode(mut bytes: Bytes) -> Result<Self, DecodeError> {
@@ -82,7 +82,7 @@ impl Answer {
     }
 
     /// What the client library hands to a caller that reads tails.
-    pub(crate) fn into_reply(self) -> v2::FullReply {
-        v2::FullReply::new(self.reply, self.tail.unwrap_or_default())
+    pub(crate) fn into_reply(self) -> v2::Reply {
+        v2::Reply::new(self.reply, self.tail.unwrap_or_default())
     }
 }

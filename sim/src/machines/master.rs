@@ -85,7 +85,7 @@ pub struct Master {
     /// Requests that wait for their answers.
     pub requests: BTreeMap<RequestKey, Waiting>,
     /// Those of the waiting requests that are of `quorate.v2`.
-    pub(crate) v2_requests: BTreeMap<RequestKey, v2::AddedRequest>,
+    pub(crate) v2_requests: BTreeMap<RequestKey, v2::Request>,
     /// Requests whose clients have stopped waiting. An answer may still come.
     pub left: BTreeSet<RequestKey>,
     /// By fingerprint: how often a request has come from clients without being forwarded yet.

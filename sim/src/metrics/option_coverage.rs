@@ -17,8 +17,8 @@ use std::{
 };
 
 /// The messages that hold any request of a package.
-pub(crate) const RELEASED_REQUEST: &str = ".quorate.v1.ClientRequest";
-pub(crate) const ADDED_REQUEST: &str = ".quorate.v2.AddedRequest";
+pub(crate) const V1_REQUEST: &str = ".quorate.v1.ClientRequest";
+pub(crate) const V2_REQUEST: &str = ".quorate.v2.AddedRequest";
 
 thread_local! {
     /// `None`: nobody asks, so a run notes nothing.
@@ -143,7 +143,7 @@ impl Options {
     pub(crate) fn unused(&self) -> Vec<String> {
         let mut unused = Vec::new();
         let mut visited = BTreeSet::new();
-        let mut open = vec![RELEASED_REQUEST, ADDED_REQUEST];
+        let mut open = vec![V1_REQUEST, V2_REQUEST];
 
         while let Some(message) = open.pop() {
             if !visited.insert(message) {
@@ -180,11 +180,11 @@ mod tests {
         let is_unused =
             |options: &Options, name: &str| options.unused().contains(&format!("quorate.v1.{name}"));
 
-        let options = Options::new().watch(|| note_request(RELEASED_REQUEST, &get(false)));
+        let options = Options::new().watch(|| note_request(V1_REQUEST, &get(false)));
         assert!(is_unused(&options, "GetRequest.stale") && is_unused(&options, "ClientRequest.put"));
         assert!(!is_unused(&options, "GetRequest.key"));
 
-        let options = options.watch(|| note_request(RELEASED_REQUEST, &get(true)));
+        let options = options.watch(|| note_request(V1_REQUEST, &get(true)));
         assert!(!is_unused(&options, "GetRequest.stale"));
     }
 

@@ -22,7 +22,7 @@ use quorate_core::{
     types::{ExecutorId, Index},
 };
 use quorate_proto::v1::{self as pb, client_reply::Body, client_request::Body as Ask};
-use quorate_proto::v2::added_request::Body as AskV2;
+use quorate_proto::v2::request::Body as AskV2;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The prefix of the keys of Quorate's own records.

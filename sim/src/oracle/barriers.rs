@@ -8,7 +8,7 @@ use quorate_core::{
 use quorate_proto::v1::{
     self as pb, ParticipantRole as Role, RefusalCode, client_reply::Body, client_request::Body as Ask,
 };
-use quorate_proto::v2::added_request::Body as AskV2;
+use quorate_proto::v2::request::Body as AskV2;
 use std::collections::{BTreeMap, BTreeSet};
 
 struct Peer {

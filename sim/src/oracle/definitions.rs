@@ -16,7 +16,7 @@ use quorate_core::{
 };
 use quorate_proto::{
     v1 as pb,
-    v2::{self, JobDefinition, added_request::Body as AskV2},
+    v2::{self, JobDefinition, request::Body as AskV2},
 };
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -215,7 +215,7 @@ fn takes_room(command: &LogCommand) -> bool {
         | LogCommand::ApplyJob { .. }
         | LogCommand::Skip { .. } => true,
         LogCommand::CatalogV2 { request, .. } => {
-            matches!(request.body, Some(quorate_proto::v2::added_request::Body::Load(_)))
+            matches!(request.body, Some(quorate_proto::v2::request::Body::Load(_)))
         }
         LogCommand::Jobs { request } => match &request.body {
             Some(Ask::ControlJob(it)) => it.action() == pb::JobAction::Run,

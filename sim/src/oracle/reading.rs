@@ -6,7 +6,7 @@ use quorate_proto::{
     v1::{
         self as pb, JobState, change_users_request::Change, client_reply::Body, client_request::Body as Ask,
     },
-    v2::{self, added_request::Body as AskV2},
+    v2::{self, request::Body as AskV2},
     wire::Wire,
 };
 use std::fmt::Debug;
@@ -58,7 +58,7 @@ pub fn request_id(request: &pb::ClientRequest) -> Option<&pb::RequestId> {
 pub(crate) struct RequestView<'a> {
     /// The request, or its [form](crate::common::v1_form) in `quorate.v1`.
     pub(crate) v1: &'a pb::ClientRequest,
-    pub(crate) v2: Option<&'a v2::AddedRequest>,
+    pub(crate) v2: Option<&'a v2::Request>,
 }
 
 impl<'a> From<&'a pb::ClientRequest> for RequestView<'a> {

@@ -13,7 +13,7 @@ use crate::{
 use quorate_core::random::Rng;
 use quorate_proto::{
     v1::{self as pb, client_request::Body as Ask},
-    v2::{self, added_request::Body as AskV2},
+    v2::{self, request::Body as AskV2},
 };
 use std::collections::VecDeque;
 
@@ -23,7 +23,7 @@ fn with_output_limit(mut request: Request) -> Request {
         Request::V1(Ask::ApplyJob(pb::ApplyJobRequest { specification: Some(job), .. })) => {
             job.output_limit_bytes = OUTPUT_LIMIT_BYTES;
         }
-        Request::V2(v2::AddedRequest { body: Some(AskV2::ApplyJob(apply)), .. }) => {
+        Request::V2(v2::Request { body: Some(AskV2::ApplyJob(apply)), .. }) => {
             apply.definition.get_or_insert_default().output_limit_bytes = OUTPUT_LIMIT_BYTES;
         }
         _ => {}
@@ -89,8 +89,8 @@ impl SimulatedClient {
             world.history.begins(world.time(), v1.clone())
         };
 
-        let full: v2::FullRequest = v2.clone().map_or_else(|| v1.clone().into(), Into::into);
-        let ended = self.client.call_with_tail(full).await.map(v2::FullReply::into_parts);
+        let full: v2::AnyRequest = v2.clone().map_or_else(|| v1.clone().into(), Into::into);
+        let ended = self.client.call_with_tail(full).await.map(v2::Reply::into_parts);
 
         let mut world = self.simulation.world();
         let world = &mut *world;

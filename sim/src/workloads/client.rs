@@ -72,7 +72,7 @@ pub struct Client {
     /// The action request in progress, if there is one.
     action_request: Option<ActionRequest>,
     /// The request in progress, if it is of `quorate.v2`. [`busy`](Self::busy) then holds its form in `quorate.v1`.
-    pub(crate) v2_request: Option<v2::AddedRequest>,
+    pub(crate) v2_request: Option<v2::Request>,
     /// Who it has logged in as, by the last try before that.
     callers: BTreeMap<u64, Arc<pb::Caller>>,
     session: Option<u64>,
@@ -234,7 +234,7 @@ impl Client {
 
     /// The order in progress, if the request is one.
     pub(crate) fn order(&self) -> Option<&v2::SkipRequest> {
-        if let v2::added_request::Body::Skip(skip) = self.v2_request.as_ref()?.body.as_ref()? {
+        if let v2::request::Body::Skip(skip) = self.v2_request.as_ref()?.body.as_ref()? {
             Some(skip)
         } else {
             None

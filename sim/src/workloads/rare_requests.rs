@@ -324,7 +324,7 @@ fn job(draws: &mut Rng, step: JobStep, luck: u32) -> Request {
     add_options_of_its_kind(draws, &mut definition);
 
     let only_new = one_in(draws, 3);
-    let request: v2::AddedRequest = if one_in(draws, 4) {
+    let request: v2::Request = if one_in(draws, 4) {
         let mut plan = v2::PlanJobRequest::default();
         plan.id = id;
         plan.definition = Some(definition);

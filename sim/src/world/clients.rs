@@ -22,7 +22,7 @@ use bytes::Bytes;
 use quorate_core::{level::V2_LEVEL, types::Index};
 use quorate_proto::{
     v1::{self as pb, RefusalCode, client_reply::Body, client_request::Body as Ask},
-    v2::{self, added_request::Body as AskV2},
+    v2::{self, request::Body as AskV2},
 };
 
 impl World {
@@ -372,7 +372,7 @@ impl World {
 }
 
 /// Whether no request of `quorate.v1` can stand for this one.
-fn needs_v2_request(request: &v2::AddedRequest) -> bool {
+fn needs_v2_request(request: &v2::Request) -> bool {
     match &request.body {
         Some(
             AskV2::ApplyJob(v2::ApplyJobRequest { definition, .. })

@@ -141,8 +141,8 @@ pub(crate) fn node_input(full: &NodeInput) -> String {
 }
 
 /// A request of `quorate.v2`.
-pub(super) fn v2_request(request: &v2::AddedRequest) -> String {
-    use v2::added_request::Body as AskV2;
+pub(super) fn v2_request(request: &v2::Request) -> String {
+    use v2::request::Body as AskV2;
 
     match &request.body {
         Some(AskV2::Heartbeat(_)) => {

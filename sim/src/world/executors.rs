@@ -302,7 +302,7 @@ impl World {
         at: usize,
         (key, timeout): (RequestKey, Duration),
         request: Box<pb::ClientRequest>,
-        in_v2: Option<&v2::AddedRequest>,
+        in_v2: Option<&v2::Request>,
     ) {
         let place = at as u8;
         let executor = &mut self.executors[at];

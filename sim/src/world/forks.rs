@@ -26,7 +26,7 @@ use std::collections::BTreeMap;
 #[derive(Default)]
 pub(super) struct Forks {
     /// The last answered change of each client. One of `quorate.v2` follows its form in `quorate.v1`.
-    last: BTreeMap<u8, (pb::ClientRequest, Option<v2::AddedRequest>)>,
+    last: BTreeMap<u8, (pb::ClientRequest, Option<v2::Request>)>,
     /// By client and attempt: when the parent first used the id, and the reply that it got.
     open: BTreeMap<(u8, u64), (u64, pb::ClientReply)>,
 }
@@ -48,7 +48,7 @@ impl World {
         let own = (pb::ClientRequest::clone(&busy.request), client.v2_request.clone());
         let Some((mut request, mut in_v2)) = self.forks.last.insert(place, own) else { return };
         let fields = request.body.as_mut().and_then(Ask::id_field_mut).into_iter();
-        for field in fields.chain(in_v2.as_mut().and_then(v2::AddedRequest::id_field_mut)) {
+        for field in fields.chain(in_v2.as_mut().and_then(v2::Request::id_field_mut)) {
             *field = Some(id);
         }
 
@@ -92,7 +92,7 @@ impl World {
 
 /// What a client asks for, in either package. A token key is no part of that: a real master draws one for each try.
 /// All requests without a counterpart in `quorate.v1` count as the same.
-fn meaning(request: &pb::ClientRequest, in_v2: Option<&v2::AddedRequest>) -> pb::ClientRequest {
+fn meaning(request: &pb::ClientRequest, in_v2: Option<&v2::Request>) -> pb::ClientRequest {
     let mut request = in_v2.and_then(|it| it.to_released().ok()?).unwrap_or_else(|| request.clone());
     if let Some(Ask::ChangeUsers(users)) = &mut request.body
         && let Some(Change::Enable(token_key)) = &mut users.change

@@ -41,13 +41,13 @@ impl World {
         if self.masters[at].node.is_none() {
             return self.answer(to, origin, None);
         }
-        let (request, in_v2) = match Either::<pb::ClientRequest, v2::AddedRequest>::decode(bytes.clone()) {
+        let (request, in_v2) = match Either::<pb::ClientRequest, v2::Request>::decode(bytes.clone()) {
             Ok(Either::V1(request)) => {
-                option_coverage::note_request(option_coverage::RELEASED_REQUEST, &request);
+                option_coverage::note_request(option_coverage::V1_REQUEST, &request);
                 (request, None)
             }
             Ok(Either::V2(in_v2)) => {
-                option_coverage::note_request(option_coverage::ADDED_REQUEST, &in_v2);
+                option_coverage::note_request(option_coverage::V2_REQUEST, &in_v2);
                 (v1_form::of_request(&in_v2), Some(in_v2))
             }
             Err(error) => {

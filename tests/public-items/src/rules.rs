@@ -69,10 +69,19 @@ fn of_released_item(item: &str, before: &Members, now: &Members) -> Vec<String> 
     problems
 }
 
-/// Whether a `oneof` has only gained tags. The rules for enums decide whether it may gain their variants.
+/// Whether a `oneof` has kept its type and its tags. The rules for enums decide whether it may gain variants.
 fn extends_oneof(old: &str, new: &str) -> bool {
-    let added = old.strip_suffix(')').and_then(|kept| new.strip_prefix(kept));
-    old.contains("prost(oneof=") && added.is_some_and(|tags| tags.starts_with(", "))
+    let (Some((old_type, old_tags)), Some((new_type, new_tags))) = (oneof_parts(old), oneof_parts(new))
+    else {
+        return false;
+    };
+    old_type == new_type && format!("{new_tags},").starts_with(&format!("{old_tags},"))
+}
+
+/// The type and the tags of a `oneof`. The attribute repeats the type, but may use another path to it.
+fn oneof_parts(field: &str) -> Option<(&str, &str)> {
+    let (field_type, attribute) = field.split_once("prost(oneof=")?;
+    Some((field_type, attribute.split_once("tags=")?.1.strip_suffix(')')?))
 }
 
 fn changed(key: &str, old: &str, new: &str) -> String {

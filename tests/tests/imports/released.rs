@@ -11,8 +11,12 @@ use std::{
 };
 
 /// The folders of the crates that are checked.
-const CRATES: [&str; 12] = [
+const CRATES: [&str; 16] = [
     "core",
+    "core/base",
+    "core/election",
+    "core/migration",
+    "core/raft",
     "proto",
     "net",
     "net/client",
@@ -35,33 +39,31 @@ const NAMES: &str = "\
     codec::encode codec::decode encode_at encode_full decode_known decode_full \
     apply_full apply_offline check_applied check_touched query_added \
     Node::full Agent::full Worker::full step_full feed_full poll_full poll_output \
+    AddedRequest FullReply FullRequest NumberedAddedRequest added_request full_request \
     AddedCall call_added call_full request_full \
     FullAttempt FullMigration FullWorkerError run_full record_full \
     FullStep begin_full next_full_step take_full \
     CoverageMark Failpoint mark::hit mark::hit_if mark::hit_when \
     AddedRule FullRule FullViolation FullOutcome FullPlan hold_added full_violation full_plan check_full";
 
-/// The files that may use one of the [`NAMES`].
-const EXCEPTIONS: [(&str, &str); 7] = [
+/// The files and folders that may use one of the [`NAMES`].
+const EXCEPTIONS: [(&str, &str); 9] = [
     // Released variants, fields and parameters have these types.
+    ("core/raft", "TraceEvent"),
     ("core/src/contract.rs", "TraceEvent"),
     ("core/src/contract.rs", "Failpoint"),
     ("sim/src/machines/master.rs", "Failpoint"),
     ("sim/src/metrics/latency.rs", "TraceEvent"),
     ("sim/src/oracle/reference.rs", "TraceEvent"),
     // The election library has a method of this name, which is current.
+    ("core/election", "poll_output"),
     ("net/election/src/driver.rs", "poll_output"),
     ("sim/src/workloads/election/mod.rs", "poll_output"),
 ];
 
-/// The crate of a file, if it is one of [`CRATES`]. The path is relative to the root.
-fn crate_of(file: &Path) -> Option<&'static str> {
-    CRATES.into_iter().find(|folder| file.starts_with(Path::new(folder).join("src")))
-}
-
-/// Whether a file belongs to its crate's module `released`.
+/// Whether a file belongs to a module `released`.
 fn is_adapter(file: &Path) -> bool {
-    crate_of(file).is_some_and(|folder| file.with_extension("").starts_with(format!("{folder}/src/released")))
+    file.with_extension("").iter().any(|part| part == "released")
 }
 
 fn is_test(file: &Path) -> bool {
@@ -130,7 +132,7 @@ fn no_module_uses_a_released_name() {
         let mut names = released_names(&source);
 
         names.retain(|name| {
-            !EXCEPTIONS.iter().any(|(path, allowed)| file == Path::new(path) && name == allowed)
+            !EXCEPTIONS.iter().any(|(path, allowed)| file.starts_with(path) && name == allowed)
         });
         if !names.is_empty() {
             found.push(format!("{} uses {names:?}", file.display()));

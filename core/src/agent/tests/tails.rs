@@ -15,7 +15,7 @@ fn tail(number: u32) -> v2::JobDefinition {
 }
 
 /// The answer to a heartbeat that wants both attempts. Only the first has a tail.
-fn set_of_two(sequence: u64) -> v2::FullReply {
+fn set_of_two(sequence: u64) -> v2::Reply {
     let desired = vec![wanted(&attempt(0, 5)), wanted(&attempt(1, 5))];
     let body = pb::HeartbeatReply { sequence, index: 5, desired, ttl_ms: 5_000 };
 
@@ -24,7 +24,7 @@ fn set_of_two(sequence: u64) -> v2::FullReply {
     own.tail = Some(tail(1));
     let mut tails = v2::ReplyTail::default();
     tails.attempts.push(own);
-    v2::FullReply::new(reply(client_reply::Body::Heartbeat(body)), tails)
+    v2::Reply::new(reply(client_reply::Body::Heartbeat(body)), tails)
 }
 
 impl World {
@@ -44,7 +44,7 @@ impl World {
         let Some(ExecutorOutput::Request { key, request, .. }) = self.added.pop() else {
             panic!("there is no heartbeat");
         };
-        let Some(v2::added_request::Body::Heartbeat(heartbeat)) = request.body else { panic!("{request:?}") };
+        let Some(v2::request::Body::Heartbeat(heartbeat)) = request.body else { panic!("{request:?}") };
         (key, heartbeat)
     }
 

@@ -12,7 +12,7 @@ pub enum MigrationWorkerInput {
     /// An input that every driver knows.
     Released(WorkerInput),
     /// Like [`WorkerInput::Answer`], with the answer's tail. It may answer a request of either package.
-    Answer(u64, Option<Box<v2::FullReply>>),
+    Answer(u64, Option<Box<v2::Reply>>),
     /// Like [`WorkerInput::Progress`], with what the unit has measured.
     Progress {
         /// The unit.
@@ -44,7 +44,7 @@ pub enum MigrationWorkerOutput {
     Released(WorkerOutput),
     /// Like [`WorkerOutput::Ask`]. An answer that has a tail must come back with it, in
     /// [`MigrationWorkerInput::Answer`].
-    Ask(u64, Box<v2::AddedRequest>),
+    Ask(u64, Box<v2::Request>),
     /// Like [`WorkerOutput::Start`], for a subtask with an order.
     #[non_exhaustive]
     Start {

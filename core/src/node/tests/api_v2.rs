@@ -44,7 +44,7 @@ impl Client {
     pub(super) fn added(
         &mut self,
         node: NodeId,
-        request: impl Into<v2::AddedRequest>,
+        request: impl Into<v2::Request>,
     ) -> (Option<Reply>, v2::ReplyTail) {
         let cluster = &mut self.cluster;
         cluster.next_key += 1;
@@ -442,7 +442,7 @@ fn an_empty_or_large_request_is_refused_as_in_the_older_package() {
     large.argv.push("x".repeat(REQUEST_BYTES));
 
     for node in NODES {
-        assert_eq!(code(client.added(node, v2::AddedRequest::default()).0), RefusalCode::Invalid);
+        assert_eq!(code(client.added(node, v2::Request::default()).0), RefusalCode::Invalid);
         assert_eq!(code(client.added(node, v2::WorkerHeartbeatRequest::default()).0), RefusalCode::Invalid);
         assert_eq!(code(client.added(node, v2::PlanJobRequest::default()).0), RefusalCode::Invalid);
         assert_eq!(code(client.added(node, v2::HeartbeatRequest::default()).0), RefusalCode::NotFound);

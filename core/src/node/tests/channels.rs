@@ -8,14 +8,14 @@ use quorate_proto::{calls::AddedCall, message};
 impl Client {
     /// Asks a follower. `None`: no answer has come, or a refusal.
     fn call<C: AddedCall>(&mut self, request: C) -> Option<C::Reply> {
-        let mut request: v2::AddedRequest = request.into();
+        let mut request: v2::Request = request.into();
         if let Some(id) = request.id_field_mut() {
             *id = self.next_id();
         }
 
         let (body, tail) = self.added(self.cluster.follower(), request);
         let index = self.cluster.nodes[&self.cluster.leader()].state.index().0;
-        C::reply(v2::FullReply::new(pb::ClientReply { index, body }, tail))
+        C::reply(v2::Reply::new(pb::ClientReply { index, body }, tail))
     }
 
     fn join(&mut self, role: ParticipantRole) -> Option<pb::Participant> {

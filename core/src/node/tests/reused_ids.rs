@@ -12,7 +12,7 @@ use crate::{
 };
 use pb::{change_users_request::Change as UserChange, member_change::Change as MemberChange};
 use quorate_proto::message;
-use v2::full_request::Request as Any;
+use v2::any_request::Request as Any;
 
 fn released(request: impl Into<Request>) -> Any {
     Any::Released(pb::ClientRequest { body: Some(request.into()) })
@@ -26,7 +26,7 @@ fn users(change: UserChange) -> Any {
     released(pb::ChangeUsersRequest { request_id: None, change: Some(change) })
 }
 
-fn service(tasks: u32) -> v2::AddedRequest {
+fn service(tasks: u32) -> v2::Request {
     let definition = message!(v2::JobDefinition {
         r#type: v2::JobType::Service.into(),
         argv: vec!["serve".into()],

@@ -14,7 +14,7 @@ use crate::{
 use pb::{client_reply::Body, client_request::Body as Request};
 use quorate_proto::{
     v1 as pb,
-    v2::{self, added_request::Body as RequestV2},
+    v2::{self, request::Body as RequestV2},
 };
 
 /// Carries out the request of a [`LogCommand::Catalog`](crate::command::LogCommand::Catalog).
@@ -53,7 +53,7 @@ pub(crate) fn change(txn: &mut Txn<'_>, request: pb::ClientRequest, at: Timestam
 }
 
 /// Like [`change`], for a request of `quorate.v2`.
-pub(crate) fn change_v2(txn: &mut Txn<'_>, request: &v2::AddedRequest, now: Timestamp) -> Outcome {
+pub(crate) fn change_v2(txn: &mut Txn<'_>, request: &v2::Request, now: Timestamp) -> Outcome {
     timestamps::cover(txn, now);
 
     match &request.body {

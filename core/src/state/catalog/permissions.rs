@@ -12,7 +12,7 @@ use crate::{
     },
 };
 use pb::{client_request::Body as Request, define_request::Definition};
-use quorate_proto::{v1 as pb, v2::added_request::Body as RequestV2};
+use quorate_proto::{v1 as pb, v2::request::Body as RequestV2};
 
 pub(crate) fn authorize_command(rights: &Rights<'_>, command: &LogCommand) -> Option<Verdict> {
     let area = match command {

@@ -30,7 +30,7 @@ impl State {
 
     /// Answers a request of `quorate.v2` that only reads, with the tail of the answer.
     #[must_use]
-    pub fn query_v2(&self, request: &v2::AddedRequest) -> (pb::ClientReply, v2::ReplyTail) {
+    pub fn query_v2(&self, request: &v2::Request) -> (pb::ClientReply, v2::ReplyTail) {
         let query = Query::from_v2(request.body.as_ref());
         let Response { reply, tail } = self.query_with(self.access().all_rights(), query, self.contents.time);
 

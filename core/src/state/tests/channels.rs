@@ -33,7 +33,7 @@ impl World {
     }
 
     /// Answers a request of `quorate.v2` as a leader would, without what that then does by itself.
-    pub(super) fn ask_only(&mut self, request: impl Into<v2::AddedRequest>) -> v2::FullReply {
+    pub(super) fn ask_only(&mut self, request: impl Into<v2::Request>) -> v2::Reply {
         let mut request = request.into();
         if let Some(id) = request.id_field_mut() {
             *id = Some(any_id());
@@ -43,7 +43,7 @@ impl World {
             Err(refusal) => pb::ClientReply { index: 0, body: Some(Body::Refusal(refusal)) }.into(),
             Ok(None) => {
                 let (reply, tail) = self.state.query_added(&request);
-                v2::FullReply::new(reply, tail)
+                v2::Reply::new(reply, tail)
             }
             Ok(Some((_, mut command))) => {
                 command.stamp(|| LATE);
@@ -61,12 +61,7 @@ impl World {
     }
 
     #[track_caller]
-    pub(super) fn refuses(
-        &mut self,
-        request: impl Into<v2::AddedRequest>,
-        code: pb::RefusalCode,
-        says: &str,
-    ) {
+    pub(super) fn refuses(&mut self, request: impl Into<v2::Request>, code: pb::RefusalCode, says: &str) {
         let reply = self.ask_only(request).released.unwrap();
         refused(reply.body.unwrap_or_else(|| panic!("{says}: it is answered")), code, says);
     }

@@ -62,7 +62,7 @@ pub(super) fn apply_command(id: &str, definition: JobDefinition) -> FullCommand 
     AddedCommand::from_request(&request.into()).unwrap().unwrap().1.into()
 }
 
-fn plan_request(id: &str, definition: JobDefinition) -> v2::AddedRequest {
+fn plan_request(id: &str, definition: JobDefinition) -> v2::Request {
     let mut request = v2::PlanJobRequest::default();
     request.id = id.into();
     request.definition = Some(definition);
@@ -385,7 +385,7 @@ fn a_heartbeat_of_either_package_needs_the_same_right() {
     let mut worker = v2::WorkerHeartbeatRequest::default();
     worker.released = Some(pb::WorkerHeartbeatRequest { name: "w".into(), ..Default::default() });
 
-    for request in [v2::AddedRequest::from(executor), worker.into()] {
+    for request in [v2::Request::from(executor), worker.into()] {
         let released = request.to_released().unwrap().unwrap().body.unwrap();
         for (user, may) in [("ann", true), ("bob", false)] {
             let verdict = world.state.may_query(&caller(user), Query::from_v2(request.body.as_ref()));

@@ -19,7 +19,7 @@ use quorate_proto::{
         self as pb, client_reply::Body as Reply, client_request::Body as Ask, cluster_client::ClusterClient,
         sessions_client::SessionsClient,
     },
-    v2::{self, added_request::Body, full_request::Request},
+    v2::{self, any_request::Request, request::Body},
     wire::Wire,
 };
 use std::sync::{Arc, Weak};
@@ -35,7 +35,7 @@ pub(super) enum Question {
     /// It wants only the reply of `quorate.v1`.
     Plain(pb::ClientRequest),
     /// It wants the tail too.
-    WithTail(Box<v2::FullRequest>),
+    WithTail(Box<v2::AnyRequest>),
 }
 
 impl From<Ask> for Question {
@@ -66,7 +66,7 @@ impl Question {
 }
 
 /// Whether this is the heartbeat of an executor.
-pub(super) fn is_heartbeat(request: &v2::FullRequest) -> bool {
+pub(super) fn is_heartbeat(request: &v2::AnyRequest) -> bool {
     match &request.request {
         Some(Request::Added(added)) => matches!(added.body, Some(Body::Heartbeat(_))),
         Some(Request::Released(released)) => matches!(released.body, Some(Ask::Heartbeat(_))),
@@ -202,7 +202,7 @@ impl Inner {
     pub(super) async fn send_with_tail(
         &self,
         endpoint: &str,
-        request: v2::FullRequest,
+        request: v2::AnyRequest,
     ) -> Result<Answer, Failure> {
         let is_patient = is_heartbeat(&request);
 

@@ -4,7 +4,7 @@ use crate::errors::refusal;
 use quorate_base::level::V2_LEVEL;
 use quorate_proto::{
     v1 as pb,
-    v2::{self, full_request::Request},
+    v2::{self, any_request::Request},
 };
 use tonic::{Code, Status};
 
@@ -14,7 +14,7 @@ pub(super) fn lacks_calls(status: &Status) -> bool {
 }
 
 /// The request of `quorate.v1` that does the same, with the same request id.
-pub(super) fn lowered(request: v2::FullRequest, endpoint: &str) -> Result<pb::ClientRequest, pb::Refusal> {
+pub(super) fn lowered(request: v2::AnyRequest, endpoint: &str) -> Result<pb::ClientRequest, pb::Refusal> {
     match request.request {
         Some(Request::Released(released)) => Ok(released),
         Some(Request::Added(added)) => added.to_released()?.ok_or_else(|| {

@@ -155,11 +155,7 @@ impl Client {
     }
 
     /// Like [`request`](Self::request), for a request of either package: one try, and a refusal is a reply.
-    pub async fn request_with_tail(
-        &self,
-        request: v2::FullRequest,
-        timeout: Duration,
-    ) -> Option<v2::FullReply> {
+    pub async fn request_with_tail(&self, request: v2::AnyRequest, timeout: Duration) -> Option<v2::Reply> {
         let began = Instant::now();
         let left = || timeout.saturating_sub(began.elapsed());
         let renews_lease = is_heartbeat(&request);

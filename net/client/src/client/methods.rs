@@ -80,10 +80,7 @@ impl Client {
     ///
     /// # Errors
     /// See [`ClientError`]. A request that `quorate.v1` cannot say is refused below feature level 10.
-    pub async fn call_with_tail(
-        &self,
-        request: impl Into<v2::FullRequest>,
-    ) -> Result<v2::FullReply, ClientError> {
+    pub async fn call_with_tail(&self, request: impl Into<v2::AnyRequest>) -> Result<v2::Reply, ClientError> {
         let answer = self.inner.call(Question::WithTail(Box::new(request.into()))).await?;
         Ok(answer.into())
     }

@@ -39,7 +39,7 @@ pub(super) enum Service {
 #[allow(clippy::large_enum_variant, reason = "a box would cost each put and read an allocation")]
 pub(super) enum Outgoing {
     V1(pb::ClientRequest),
-    /// An encoded [`v2::AddedRequest`].
+    /// An encoded [`v2::Request`].
     V2(Bytes),
 }
 
@@ -56,7 +56,7 @@ impl From<pb::Refusal> for Answer {
     }
 }
 
-impl From<Answer> for v2::FullReply {
+impl From<Answer> for v2::Reply {
     fn from(Answer { reply, tail }: Answer) -> Self {
         match tail {
             Some(tail) => Self::new(reply, *tail),
@@ -329,7 +329,7 @@ impl StreamState {
                     batch.requests.push(numbered);
                 }
                 Outgoing::V2(request) => {
-                    let mut numbered = v2::NumberedAddedRequest::default();
+                    let mut numbered = v2::NumberedRequest::default();
                     numbered.number = number;
                     numbered.request = request;
                     bytes += numbered.encoded_len();

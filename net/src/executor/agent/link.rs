@@ -19,9 +19,9 @@ pub trait MasterLink: Send + Sync + 'static {
     /// level, and give it no task of a job with the options of level 10.
     fn request_added(
         &self,
-        request: v2::AddedRequest,
+        request: v2::Request,
         timeout: Duration,
-    ) -> impl Future<Output = Option<v2::FullReply>> + Send {
+    ) -> impl Future<Output = Option<v2::Reply>> + Send {
         async move {
             let refused = match request.to_released() {
                 Ok(Some(released)) => return self.request(released, timeout).await.map(Into::into),
@@ -46,7 +46,7 @@ impl MasterLink for crate::Client {
         Self::request(self, request, timeout).await
     }
 
-    async fn request_added(&self, request: v2::AddedRequest, timeout: Duration) -> Option<v2::FullReply> {
+    async fn request_added(&self, request: v2::Request, timeout: Duration) -> Option<v2::Reply> {
         self.request_with_tail(request.into(), timeout).await
     }
 }

@@ -362,7 +362,7 @@ impl<H: Machine, M: MasterLink> Runtime<H, M> {
         &self,
         key: RequestKey,
         timeout: Duration,
-        answer: impl Future<Output = Option<v2::FullReply>> + Send + 'static,
+        answer: impl Future<Output = Option<v2::Reply>> + Send + 'static,
     ) {
         let events = self.shared.events.clone();
         rt::spawn(async move {

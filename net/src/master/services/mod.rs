@@ -214,7 +214,7 @@ impl NodeReply {
 
     fn into_v2<C: CallV2>(self) -> Result<(u64, C::Reply), Status> {
         let index = self.reply.index;
-        match C::reply(v2::FullReply::new(self.reply, *self.tail.unwrap_or_default())) {
+        match C::reply(v2::Reply::new(self.reply, *self.tail.unwrap_or_default())) {
             Some(answer) => Ok((index, answer)),
             None => Err(wrong_reply_type(self.id)),
         }

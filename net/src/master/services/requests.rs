@@ -103,10 +103,8 @@ impl Numbered {
         Self { number, request: request.unwrap_or_default().into(), to_check: None }
     }
 
-    fn v2(
-        v2::NumberedAddedRequest { number, request: bytes, .. }: v2::NumberedAddedRequest,
-    ) -> Result<Self, Status> {
-        let request = v2::AddedRequest::decode(bytes.clone()).map_err(|error| {
+    fn v2(v2::NumberedRequest { number, request: bytes, .. }: v2::NumberedRequest) -> Result<Self, Status> {
+        let request = v2::Request::decode(bytes.clone()).map_err(|error| {
             Status::invalid_argument(format!("request {number} is no AddedRequest: {error}"))
         })?;
         let request = Asked::v2(request);

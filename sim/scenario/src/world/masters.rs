@@ -45,7 +45,7 @@ impl Cluster {
         match output {
             Released(Output::Reply { key, reply }) => self.on_reply(key, (*reply).into()),
             NodeOutput::Reply { key, reply, tail, .. } => {
-                self.on_reply(key, v2::FullReply::new(*reply, *tail));
+                self.on_reply(key, v2::Reply::new(*reply, *tail));
             }
             Released(Output::Call { key, address, call }) => {
                 self.call_executor(key, &address, AgentInput::Call { key, call }.into());
@@ -71,7 +71,7 @@ impl Cluster {
         }
     }
 
-    fn on_reply(&mut self, key: RequestKey, reply: v2::FullReply) {
+    fn on_reply(&mut self, key: RequestKey, reply: v2::Reply) {
         match self.asked.remove(&key) {
             Some((host, key)) => {
                 self.tell_agent(host, ExecutorInput::Reply { key, reply: Some(Box::new(reply)) });
@@ -136,7 +136,7 @@ impl Cluster {
         Ok(reply.body.expect(FITS))
     }
 
-    pub(super) fn ask_v2(&mut self, mut request: v2::AddedRequest) -> Result<v2::FullReply, pb::Refusal> {
+    pub(super) fn ask_v2(&mut self, mut request: v2::Request) -> Result<v2::Reply, pb::Refusal> {
         let session = self.identify(request.id_field_mut())?;
         self.answer(session, |key| NodeInput::Request(key, None, Box::new(request)))
     }
@@ -155,7 +155,7 @@ impl Cluster {
         &mut self,
         session: Option<u64>,
         input: impl FnOnce(RequestKey) -> NodeInput,
-    ) -> Result<v2::FullReply, pb::Refusal> {
+    ) -> Result<v2::Reply, pb::Refusal> {
         let key = RequestKey(self.next_number());
         if self.has_leader() {
             self.to_master.push(input(key));

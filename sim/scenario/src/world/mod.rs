@@ -53,7 +53,7 @@ pub struct Cluster {
     /// The agents' open requests, by the keys that the master knows.
     asked: BTreeMap<RequestKey, (usize, RequestKey)>,
     /// The last reply that was not for an agent.
-    reply: Option<(RequestKey, v2::FullReply)>,
+    reply: Option<(RequestKey, v2::Reply)>,
 
     /// One for each machine of the setup.
     hosts: Vec<Host>,

@@ -40,7 +40,7 @@ struct Leader {
     session: u64,
     asked: u64,
     /// The replies since they were last taken, in the order in which they came.
-    replies: Vec<(RequestKey, v2::FullReply)>,
+    replies: Vec<(RequestKey, v2::Reply)>,
     keeps_replies: bool,
     /// In the node, during this phase: in all, and in its longest turn.
     busy: Duration,
@@ -81,7 +81,7 @@ impl Leader {
                     other => assert!(!matches!(other, Some(Body::Refusal(_))), "{other:?}"),
                 }
                 if self.keeps_replies {
-                    self.replies.push((key, v2::FullReply::new(*reply, *tail)));
+                    self.replies.push((key, v2::Reply::new(*reply, *tail)));
                 }
             });
 

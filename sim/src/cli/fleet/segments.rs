@@ -24,7 +24,7 @@ impl Leader {
     /// Makes requests of `quorate.v2`, and returns their replies in their order.
     fn call_v2<C: CallV2>(&mut self, requests: impl IntoIterator<Item = C>) -> Vec<C::Reply> {
         self.send(requests, |key, id, request| {
-            let mut request: v2::AddedRequest = request.into();
+            let mut request: v2::Request = request.into();
             request.id_field_mut().into_iter().for_each(|field| *field = Some(id));
             NodeInput::Request(key, None, Box::new(request))
         });

@@ -183,7 +183,7 @@ impl MasterLink for WatchedLink {
         reply
     }
 
-    async fn request_added(&self, request: v2::AddedRequest, timeout: Duration) -> Option<v2::FullReply> {
+    async fn request_added(&self, request: v2::Request, timeout: Duration) -> Option<v2::Reply> {
         let sent = self.simulation.now();
         let v1 = v1_form::of_request(&request);
         let reply = self.client.request_added(request, timeout).await;

@@ -129,7 +129,7 @@ impl Process {
         });
 
         if let Request::V2(added) = &request
-            && let Some(v2::added_request::Body::WorkerHeartbeat(beat)) = &added.body
+            && let Some(v2::request::Body::WorkerHeartbeat(beat)) = &added.body
         {
             beat.progress.iter().for_each(|progress| self.oracle.reports(ledger, progress, &self.units));
         }

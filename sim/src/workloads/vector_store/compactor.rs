@@ -8,7 +8,7 @@ use crate::common::wire::Request;
 use pb::{RefusalCode, SegmentState, client_request::Body as Ask};
 use quorate_proto::{
     message, v1 as pb,
-    v2::{self, added_request::Body as AskV2},
+    v2::{self, request::Body as AskV2},
 };
 
 const SEGMENT_ROWS: u64 = 65;

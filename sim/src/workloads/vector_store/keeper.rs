@@ -10,7 +10,7 @@ use crate::{common::wire::Request, oracle::Invariant, workloads::segments::Rows}
 use pb::{RefusalCode, client_request::Body as Ask};
 use quorate_proto::{
     message, v1 as pb,
-    v2::{self, added_request::Body as AskV2},
+    v2::{self, request::Body as AskV2},
 };
 use std::collections::{BTreeMap, VecDeque};
 

@@ -25,7 +25,7 @@ use process::{Context, Next, Reply};
 use proxy::Proxy;
 use query_node::QueryNode;
 use quorate_core::random::Rng;
-use quorate_proto::v2::{AddedRequest, added_request::Body as AskV2};
+use quorate_proto::v2::{self, request::Body as AskV2};
 use reader::{Reader, Servers};
 use std::collections::BTreeMap;
 use world::{Temper, World};
@@ -140,7 +140,7 @@ impl Store {
     }
 
     /// Whether a request is wrong on purpose: a compaction into the file of its first segment.
-    pub(crate) fn is_wrong(&self, request: &AddedRequest) -> bool {
+    pub(crate) fn is_wrong(&self, request: &v2::Request) -> bool {
         matches!(&request.body, Some(AskV2::ReplaceSegments(ask))
             if ask.segments.first().and_then(|id| self.world.locations.get(id)) == Some(&ask.location))
     }

@@ -13,7 +13,7 @@ use quorate_core::{random::Rng, ticker::Ticker, types::Time};
 use quorate_proto::{
     calls::{Call, CallV2},
     message, v1 as pb,
-    v2::{self, added_request::Body as AskV2},
+    v2::{self, request::Body as AskV2},
 };
 
 /// Short, so that many leases end in one run.
@@ -62,7 +62,7 @@ impl Next {
         Self::Ask(Box::new(Request::V1(request.into())))
     }
 
-    pub(super) fn v2(request: impl Into<v2::AddedRequest>) -> Self {
+    pub(super) fn v2(request: impl Into<v2::Request>) -> Self {
         Self::Ask(Box::new(Request::V2(request.into())))
     }
 }
@@ -73,7 +73,7 @@ pub(super) fn v2_body(request: &Request) -> Option<&AskV2> {
 }
 
 /// An answer as the client library hands it over.
-pub(super) struct Reply(v2::FullReply);
+pub(super) struct Reply(v2::Reply);
 
 impl Reply {
     pub(super) fn of(answer: &Answer) -> Self {
@@ -82,7 +82,7 @@ impl Reply {
 
     /// None came: the request may or may not have had its effect.
     pub(super) fn lost() -> Self {
-        Self(v2::FullReply::default())
+        Self(v2::Reply::default())
     }
 
     pub(super) fn to<C: CallV2>(&self) -> Option<C::Reply> {

@@ -13,7 +13,7 @@ use pb::{RefusalCode, SegmentState, client_request::Body as Ask};
 use quorate_core::routes::Routes;
 use quorate_proto::{
     message, v1 as pb,
-    v2::{self, added_request::Body as AskV2},
+    v2::{self, request::Body as AskV2},
 };
 
 /// The processes that a reader can ask. Frozen ones answer too, with what they had.

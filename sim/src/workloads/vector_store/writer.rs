@@ -9,7 +9,7 @@ use pb::{ParticipantRole, RefusalCode};
 use quorate_core::random::Rng;
 use quorate_proto::{
     message, v1 as pb,
-    v2::{self, added_request::Body as AskV2},
+    v2::{self, request::Body as AskV2},
 };
 use std::collections::BTreeMap;
 

@@ -81,6 +81,8 @@ fn a_oneof_may_gain_tags_and_must_keep_those_that_it_has() {
     let source = r#"pub struct S { #[prost(oneof = "Body", tags = "2, 3")] pub body: u8 }"#;
 
     allowed(source, &source.replace("2, 3", "2, 3, 4"));
+    allowed(source, &source.replace("Body", "alias::Body"));
+    edit_refused(source, "u8", "u16", "has changed `field body`");
     for tags in ["2", "2, 34", "2, 4, 5"] {
         edit_refused(source, "2, 3", tags, "has changed `field body`");
     }

@@ -48,7 +48,7 @@ impl Bench {
         while let Some(output) = self.worker.poll_full() {
             match output {
                 MigrationWorkerOutput::Ask(_, request) => {
-                    let Some(v2::added_request::Body::WorkerHeartbeat(beat)) = request.body else {
+                    let Some(v2::request::Body::WorkerHeartbeat(beat)) = request.body else {
                         panic!("{request:?}")
                     };
                     self.beat = beat;
@@ -88,7 +88,7 @@ impl Bench {
         self.ms += WORKER_HEARTBEAT_MS;
         self.step(MigrationWorkerInput::Answer(
             self.worker.asked,
-            Some(Box::new(v2::FullReply::new(reply, tail))),
+            Some(Box::new(v2::Reply::new(reply, tail))),
         ))
     }
 

@@ -60,7 +60,7 @@ impl Node {
         for _ in 0..if one { 1 } else { limits::APPLY_ENTRIES } {
             let index = self.state.index().next();
             let commit = self.raft.commit();
-            if index > commit || self.stopped || self.values.fetches.hold_up_log() {
+            if index > commit || self.health.is_stopped() || self.values.fetches.hold_up_log() {
                 break;
             }
             // Tapes of lower levels must replay as they were recorded.
@@ -72,7 +72,10 @@ impl Node {
             let Some(entry) = self.raft.entry(index).cloned() else { break };
             naming_panics(&entry, || self.apply(&entry, &mut changed));
         }
-        mark::reach_if(self.state.index() < self.raft.commit() && !self.stopped, CodePath::ApplyGoesOn);
+        mark::reach_if(
+            self.state.index() < self.raft.commit() && !self.health.is_stopped(),
+            CodePath::ApplyGoesOn,
+        );
 
         if changed.feeds {
             self.outputs.push_back(Output::Changed { index: self.state.index(), jobs: Vec::new() });
@@ -212,11 +215,11 @@ impl Node {
     /// States have diverged, and this node's is wrong, or no state is known to be right: it serves nothing until an operator
     /// has looked. `with`: the nodes whose state is right; `None`: unknown.
     pub(super) fn disagrees(&mut self, index: Index, with: Option<&[NodeId]>) {
-        if self.alarm.is_some() {
+        if !self.is_serving() {
             return;
         }
 
-        self.divergence = Some(Divergence { index, decided: with.is_some() });
+        self.health.note_divergence(Divergence { index, decided: with.is_some() });
         let own = self.config.node;
         let said = match with {
             None if let Some((leader, _)) = self.raft.contradiction() => format!(

@@ -45,10 +45,10 @@ impl Node {
     }
 
     fn read_stale(&self, caller: &pb::Caller, query: Query<'_>) -> Result<Option<Response>, pb::Refusal> {
-        mark::reach_if(self.alarm.is_some(), CodePath::ReadAlarmed);
-        match &self.alarm {
+        mark::reach_if(!self.is_serving(), CodePath::ReadAlarmed);
+        match self.health.alarm() {
             None => Ok(Some(self.state.query_as(caller, query, self.state.time()))),
-            Some(alarm) => Err(refusal(pb::RefusalCode::Unavailable, alarm.clone())),
+            Some(alarm) => Err(refusal(pb::RefusalCode::Unavailable, alarm.to_owned())),
         }
     }
 }

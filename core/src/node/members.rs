@@ -44,9 +44,9 @@ impl Node {
 
     /// A master whose directory was given up raises an alarm, and does not answer from its outdated state.
     pub(super) fn raise_removal_alarm(&mut self) {
-        if let Some(message) = self.identity.removal().filter(|_| self.alarm.is_none()) {
+        if let Some(message) = self.identity.removal().filter(|_| self.is_serving()) {
             self.trace(ClusterEvent::Removed { message: message.clone() });
-            self.alarm = Some(message);
+            self.health.raise_alarm(message);
         }
     }
 

@@ -9,7 +9,7 @@ impl Node {
     #[must_use]
     pub fn waits_for_majority(&self) -> bool {
         let is_unconfirmed = *self.identity.standing() == DirectoryStatus::Greeting;
-        let is_alone = self.alarm.is_none() && self.lacks_majority().is_some();
+        let is_alone = self.is_serving() && self.lacks_majority().is_some();
 
         is_unconfirmed || is_alone
     }

@@ -7,7 +7,8 @@
 //! `waiting` holds the requests that are not answered yet. `values`, `cold` and `fetch` keep the node from
 //! waiting for values that are in files. `follower_reads` lets a follower answer linearizable reads of keys.
 //! `fallback` translates `quorate.v2` requests for older clusters. `forwarding` sends requests on to the
-//! leader, and `responses` sends the answers. `leading` has what a leader does without being asked.
+//! leader, and `responses` sends the answers. `leadership` follows elections and transfers, and `leading` has
+//! what a leader does without being asked. `health` knows whether the node may serve.
 
 mod accounting;
 mod apply;
@@ -20,9 +21,10 @@ mod fallback;
 mod fetch;
 mod follower_reads;
 mod forwarding;
+mod health;
 mod histories;
 mod keep_alives;
-mod keys;
+mod leadership;
 mod leading;
 mod level;
 mod local;
@@ -58,16 +60,19 @@ use crate::{
     fingerprint::Fingerprint,
     identity::{DirectoryStatus, Identity, Verdict},
     lead::LeaderState,
-    level::{ADAPTIVE_TIMEOUTS_LEVEL, V2_LEVEL},
+    level::ADAPTIVE_TIMEOUTS_LEVEL,
     raft::{Effect, Raft, RaftStart, Role, membership::Membership},
     state::State,
     trace::ClusterEvent,
-    types::{CallKey, Index, Now, Term, Time},
+    types::{Index, Now, Term, Time},
 };
 use apply::Turn;
 use callers::Caller;
 pub use cold::{ColdResult, ColdWork};
 use core::time::Duration;
+use health::Health;
+pub use health::{Divergence, Doubt};
+use leadership::Leadership;
 pub use news::News;
 use outputs::Outputs;
 use peers::Peers;
@@ -75,18 +80,6 @@ pub use refuse::{Refused, was_not_proposed};
 use snapshots::Snapshots;
 use waiting::{Requester, Waiting};
 use wire::Request;
-
-/// A node stopped serving, because a comparison of the replicas has found different states.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Divergence {
-    /// The index at which they differ.
-    pub index: Index,
-    /// Whether a majority has another state there; if not, nobody knows which state is right.
-    pub decided: bool,
-}
-
-/// The former name of [`Divergence`].
-pub type Doubt = Divergence;
 
 /// One master. See the [crate's first page](crate) for how to drive it.
 #[derive(Clone, Debug)]
@@ -98,26 +91,17 @@ pub struct Node {
     state: State,
     /// Set while this node leads.
     lead: Option<LeaderState>,
+    leadership: Leadership,
     waiting: Waiting,
     repeats: repeats::Repeats,
     values: values::ValueAccounting,
-    /// Above every call key used so far.
-    calls: CallKey,
     snapshots: Snapshots,
     peers: Peers,
     turn: Turn,
-    /// A fault that an operator has to repair; until then, the node serves nothing.
-    alarm: Option<String>,
-    divergence: Option<Divergence>,
-    /// This leader has begun a transfer, and has not given it up.
-    hands_over: bool,
-    /// The node has not found out yet whether it has started as the sole voter.
-    may_be_sole_voter: bool,
-    commit_news: Option<keys::CommitNews>,
+    health: Health,
     /// Tells new events from those that a restart repeats.
     news: News,
     outputs: Outputs,
-    stopped: bool,
     now: Now,
 }
 
@@ -180,22 +164,16 @@ impl Node {
             identity,
             histories,
             lead: None,
+            leadership: Leadership::new(config.level),
             waiting: Waiting::new(seed),
             repeats,
             values: values::ValueAccounting::default(),
-            calls: CallKey(1),
             snapshots: Snapshots::default(),
             peers: Peers::new(now.time),
             turn: Turn::default(),
-            alarm: None,
-            divergence: None,
-            hands_over: false,
-            // Tapes of lower levels must replay as they were recorded.
-            may_be_sole_voter: config.level >= V2_LEVEL,
-            commit_news: None,
+            health: Health::default(),
             news: News::new(held),
             outputs: Outputs::default(),
-            stopped: false,
             now,
             config,
         };
@@ -220,7 +198,7 @@ impl Node {
     /// Takes one *step*: handles an input, and does everything that follows from it. Drain
     /// [`next_output`](Self::next_output) before the next step.
     pub fn process(&mut self, now: Now, input: NodeInput) {
-        if self.stopped {
+        if self.health.is_stopped() {
             return;
         }
 
@@ -239,7 +217,7 @@ impl Node {
     }
 
     fn feed_with(&mut self, now: Now, take: impl FnOnce(&mut Self)) {
-        if self.stopped {
+        if self.health.is_stopped() {
             return;
         }
 
@@ -364,9 +342,7 @@ impl Node {
             let verdict = self.identity.caught_up();
             self.apply_verdict(verdict);
         }
-        if self.may_be_sole_voter {
-            self.may_be_sole_voter = !self.raft.hasten_sole_voter();
-        }
+        self.leadership.hasten_sole_voter(&mut self.raft);
 
         self.serve_confirmed();
         self.ask_for_index();
@@ -399,42 +375,9 @@ impl Node {
                 }
                 Effect::LoadSnapshot { at } => self.outputs.push_back(Output::LoadSnapshot { at }),
                 Effect::Disagrees { index, with } => self.disagrees(index, with.as_deref()),
-                Effect::Trace(event) => {
-                    let event = ClusterEvent::from(event);
-                    if let ClusterEvent::LeaderElected { term } = event {
-                        let time = self.state.time();
-                        let mut lead = LeaderState::new(&self.config, term, self.now.time, time, self.calls);
-                        lead.founders = self.founders();
-                        self.lead = Some(lead);
-                        self.fail_earlier_proposals();
-                    }
-                    self.hands_over |= matches!(event, ClusterEvent::TransferBegun { .. });
-                    if let ClusterEvent::TransferGivenUp { to } = event {
-                        self.hands_over = false;
-                        self.transfer_given_up(to);
-                    }
-                    if let ClusterEvent::LeaderElected { .. } | ClusterEvent::Following { .. } = event {
-                        self.leader_changed();
-                    }
-                    if let ClusterEvent::LeaderElected { .. }
-                    | ClusterEvent::Following { .. }
-                    | ClusterEvent::PreVoteStarted { .. } = event
-                    {
-                        // If there is no leader by then, the node asks its peers whether it was removed.
-                        self.peers.greet_by(self.now.time + self.config.timing.election_max);
-                    }
-                    self.trace(event);
-                }
+                Effect::Trace(event) => self.raft_event(event.into()),
             }
         }
-    }
-
-    /// This node no longer leads: requests that wait for their entry or their confirmation fail.
-    fn deposed(&mut self) {
-        if let Some(lead) = self.lead.take() {
-            self.calls = lead.call_base();
-        }
-        self.fail_leader_waits();
     }
 
     /// Gives Raft its right to vote, or takes it away, as the identity has decided.
@@ -456,18 +399,6 @@ impl Node {
         }
     }
 
-    /// Raises this node's alarm: it neither votes nor answers from its state any more.
-    fn stop_serving(&mut self, message: String) {
-        self.raft.withdraw_vote_right();
-        self.trace(ClusterEvent::NoVote { message: message.clone() });
-        self.alarm = Some(message);
-    }
-
-    fn stop(&mut self, reason: StopReason) {
-        self.stopped = true;
-        self.outputs.push_back(Output::Stop(reason));
-    }
-
     fn trace(&mut self, event: ClusterEvent) {
         self.outputs.push_back(NodeOutput::of_event(event));
     }
@@ -481,7 +412,7 @@ impl Node {
     /// early is harmless.
     #[must_use]
     pub fn next_deadline(&self) -> Option<(Time, Reason)> {
-        if self.stopped {
+        if self.health.is_stopped() {
             return None;
         }
         let raft = match self.raft.role() {
@@ -497,7 +428,7 @@ impl Node {
             (self.lead.as_ref().map_or(Time::FAR, |lead| lead.next_deadline(&self.state)), Reason::Lead),
             (self.waiting.next_deadline(), Reason::Request),
             (self.peers.hello_at(), Reason::Hello),
-            (self.commit_news.map_or(Time::FAR, |news| news.due), Reason::Heartbeat),
+            (self.leadership.next_deadline(), Reason::Heartbeat),
         ]
         .into_iter()
         .min()
@@ -510,7 +441,7 @@ impl Node {
     pub fn fingerprint(&self, now: Now) -> u64 {
         let mut print = Fingerprint::new(now.time);
         self.raft.fingerprint(&mut print);
-        print.add((&self.identity, self.state.hash(), &self.alarm, self.stopped, self.divergence));
+        print.add((&self.identity, self.state.hash(), &self.health));
         self.snapshots.fingerprint(&mut print);
         self.peers.fingerprint(&mut print);
         if let Some(lead) = &self.lead {
@@ -536,32 +467,6 @@ impl Node {
     #[must_use]
     pub const fn identity(&self) -> &Identity {
         &self.identity
-    }
-
-    /// False once the node must not answer from its state, because the state is wrong or the node was removed.
-    #[must_use]
-    pub const fn is_serving(&self) -> bool {
-        self.alarm.is_none()
-    }
-
-    /// Whether the node's data directory takes no part: it was removed or replaced, or has lost what it had acknowledged.
-    #[must_use]
-    pub fn is_excluded(&self) -> bool {
-        self.alarm.is_some()
-            && (self.identity.removal().is_some()
-                || matches!(self.identity.standing(), DirectoryStatus::Denied(_)))
-    }
-
-    /// Set if the node stopped serving because states have diverged.
-    #[must_use]
-    pub const fn divergence(&self) -> Option<Divergence> {
-        self.divergence
-    }
-
-    /// The former name of [`divergence`](Self::divergence).
-    #[must_use]
-    pub const fn doubt(&self) -> Option<Divergence> {
-        self.divergence
     }
 
     /// Tells the node's new events from those that a restart repeats.

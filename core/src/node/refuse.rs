@@ -83,7 +83,7 @@ impl Node {
     /// An UNAVAILABLE refusal. It adds this node's alarm, the known leader, or what the node waits for.
     pub(super) fn unavailable(&self, why: &str) -> pb::Refusal {
         let leader = self.raft.leader().filter(|&leader| leader != self.config.node);
-        let hint = match (leader, &self.alarm) {
+        let hint = match (leader, self.health.alarm()) {
             (_, Some(alarm)) => format!("{why}: {alarm}"),
             (Some(leader), None) => format!("{why}; node {leader} leads in term {}", self.raft.term()),
             (None, None) => {

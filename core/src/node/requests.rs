@@ -383,7 +383,7 @@ impl Node {
         mark::reach_if(!self.waiting.confirmed.is_empty(), CodePath::DeposedWithConfirmed);
 
         let proposals = self.waiting.proposals.keys().chain(self.waiting.changes.keys());
-        let has_handed_over = core::mem::take(&mut self.hands_over);
+        let has_handed_over = self.leadership.end_transfer();
         let proposals =
             proposals.filter(|index| !(has_handed_over && self.waiting.unrepeatable.contains(index)));
         let proposals = proposals.map(|&index| WaitsFor::Proposal(index));

@@ -76,8 +76,8 @@ impl Node {
     /// # Errors
     /// While the node serves nothing, or is installing a leader's snapshot.
     pub fn snapshot(&self) -> Result<Snapshot, pb::Refusal> {
-        if let Some(alarm) = &self.alarm {
-            return Err(refusal(pb::RefusalCode::Unavailable, alarm.clone()));
+        if let Some(alarm) = self.health.alarm() {
+            return Err(refusal(pb::RefusalCode::Unavailable, alarm.to_owned()));
         }
         let index = self.state.index();
         let term = self.raft.term_at(index).ok_or_else(|| {
@@ -138,7 +138,7 @@ impl Node {
     /// Saves a snapshot, unless one is being saved already.
     pub(super) fn save(&mut self) {
         let index = self.state.index();
-        if self.snapshots.saving.is_some() || self.stopped {
+        if self.snapshots.saving.is_some() || self.health.is_stopped() {
             return;
         }
         let Some(term) = self.raft.term_at(index) else { return };
@@ -249,7 +249,7 @@ impl Node {
     pub(super) fn leave_higher_level(&mut self) {
         let lowered_at = Index(self.state.level_record().lowered_at);
         let cut = self.raft.first_index() > lowered_at || self.snapshots.compact_through >= lowered_at;
-        if cut || self.stopped {
+        if cut || self.health.is_stopped() {
             return;
         }
 

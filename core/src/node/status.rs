@@ -18,7 +18,7 @@ impl Node {
         let space = self.state.alarms().filter(|alarm| alarm.kind() == pb::AlarmKind::Space);
         let space = space.map(|alarm| format!("node {} has no more room: {}", alarm.node, alarm.message));
 
-        let alone = self.lacks_majority().filter(|_| self.alarm.is_none());
+        let alone = self.lacks_majority().filter(|_| self.is_serving());
         let identity = self.history_alarms().chain(self.identity.waits_for()).chain(alone).chain(denials);
 
         let raised =
@@ -32,7 +32,15 @@ impl Node {
         let diverged = diverged.chain(known.map(|alarm| alarm.message.clone()));
 
         let disk = space.chain(self.alarm_for_reads()).chain(self.alarm_for_tail());
-        self.alarm.iter().cloned().chain(diverged).chain(identity).chain(refusals).chain(disk).collect()
+        self.health
+            .alarm()
+            .map(str::to_owned)
+            .into_iter()
+            .chain(diverged)
+            .chain(identity)
+            .chain(refusals)
+            .chain(disk)
+            .collect()
     }
 
     /// Explains why a node with an uncertain tail does not vote. With a leader, that ends by itself.

@@ -27,6 +27,7 @@ use crate::{
     trace::{AddedEvent, TraceEvent},
     types::{ClusterId, ClusterTime, NodeId, RequestKey, StorageId, Term},
 };
+use crate::{level::V2_LEVEL, types::CallKey};
 use core::time::Duration;
 use pb::{client_reply::Body as Reply, client_request::Body as Request};
 use prost::Message as _;

@@ -3,10 +3,10 @@
 //! A kind is the tag of a command, or a case of a `oneof` in the request that a command carries. Both lists are found in the
 //! codec and in the .proto files, so a new kind is missed by the corpus until a seed applies it.
 
-use crate::{cluster, command};
+use crate::{cluster, command, requests::schema::POOL};
 use bytes::Bytes;
 use prost::Message;
-use prost_reflect::{DescriptorPool, DynamicMessage, FieldDescriptor, ReflectMessage as _};
+use prost_reflect::{DynamicMessage, FieldDescriptor, ReflectMessage as _};
 use quorate_core::{
     codec,
     command::{LogCommand, LogProposal},
@@ -14,8 +14,8 @@ use quorate_core::{
     level::{SHIPPED_LEVEL, VERSION},
     types::ClusterTime,
 };
-use quorate_proto::{FILE_DESCRIPTOR_SET, v1 as pb};
-use std::{collections::BTreeSet, sync::LazyLock};
+use quorate_proto::v1 as pb;
+use std::collections::BTreeSet;
 
 /// The messages whose `oneof` says what a command does.
 const CARRIERS: [&str; 9] = [
@@ -56,9 +56,6 @@ const NOT_CARRIED: [&str; 24] = [
     "EngineRequest.query",
     "KeysRequest.time_to_live",
 ];
-
-static POOL: LazyLock<DescriptorPool> =
-    LazyLock::new(|| DescriptorPool::decode(FILE_DESCRIPTOR_SET).expect("the build has compiled them"));
 
 /// Every kind of command.
 ///

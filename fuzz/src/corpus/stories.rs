@@ -2,6 +2,7 @@
 //!
 //! Each word of a story names a request of [`requests`], or a command of masters, and after a colon its variant. A request with
 //! `@` is asked by the user `root`, and nobody waits for one with `&`. The words that begin with `+` are what happens around a cluster.
+//! `+every-request` stands for each request of `quorate.v2`, as its schema gives it.
 
 use super::{Seed, choice};
 use crate::{
@@ -42,7 +43,8 @@ const STORIES: [(&str, &str); 16] = [
         register-worker:1 transfer-source:2 rebalance enable-source list-sources list-workers delete-source:2 leave-worker:1 \
         remove-worker:1 remove-worker"),
     ("definitions-and-orders", "register-worker create-source start-task worker-progress skip skip:8 list-sources register name-level \
-        plan-definition apply-definition report get-job apply-service apply-definition:2 list-jobs get-version apply-definition:1"),
+        plan-definition apply-definition report get-job apply-service apply-definition:2 list-jobs get-version apply-definition:1 \
+        create-collection join +every-request"),
 ];
 
 /// The stories as inputs of `command`, where requests are applied at once, and masters do only what a story says.
@@ -78,6 +80,8 @@ fn seeds(first: u8, bytes_of: impl Fn(&str, [u8; 2]) -> Vec<u8>) -> Vec<Seed> {
         bytes_of(name, variant.parse::<u16>().expect("a variant is a number").to_le_bytes())
     };
     let seed = |(name, story): (&str, &str)| {
+        let every = (0..requests::schema::count()).map(|variant| format!("from-schema:{variant}"));
+        let story = story.replace("+every-request", &Vec::from_iter(every).join(" "));
         let bytes = [first].into_iter().chain(story.split(' ').flat_map(word));
         (format!("story-{name}"), bytes.collect())
     };

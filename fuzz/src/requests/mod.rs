@@ -9,6 +9,7 @@ mod jobs;
 mod keys;
 mod orders;
 mod places;
+pub(crate) mod schema;
 mod sources;
 mod upkeep;
 
@@ -24,12 +25,18 @@ use std::sync::Arc;
 /// The name that seeds use for a kind of request, and how it is made.
 type Kind = (&'static str, fn(&State, &mut Variant) -> Request);
 /// The same for a request of `quorate.v2`.
-type KindV2 = (&'static str, fn(&State, &mut Variant) -> v2::AddedRequest);
+type KindV2 = (&'static str, fn(&State, &mut Variant) -> v2::Request);
 
 // A byte of an input chooses a kind by its place in these lists, so the corpus depends on their order.
 const FEATURES: [&[Kind]; 5] = [cluster::KINDS, keys::KINDS, jobs::KINDS, catalog::KINDS, sources::KINDS];
-const FEATURES_V2: [&[KindV2]; 5] =
-    [definitions::KINDS, orders::KINDS, definitions::CONTAINER_KINDS, places::KINDS, upkeep::KINDS];
+const FEATURES_V2: [&[KindV2]; 6] = [
+    definitions::KINDS,
+    orders::KINDS,
+    definitions::CONTAINER_KINDS,
+    places::KINDS,
+    upkeep::KINDS,
+    schema::KINDS,
+];
 
 const USERS: [&str; 2] = [ROOT, "ann"];
 /// From this value of a request's last byte on, two more bytes say which of its bytes is overwritten, and with what.
@@ -39,7 +46,7 @@ const DAMAGED: u8 = 0xE0;
 #[derive(Clone, Debug)]
 pub(crate) enum AnyRequest {
     V1(Box<pb::ClientRequest>),
-    V2(Box<v2::AddedRequest>),
+    V2(Box<v2::Request>),
 }
 
 impl From<Request> for AnyRequest {

@@ -369,6 +369,18 @@ fn every_row_of_the_table_has_a_pinned_example() {
     }
 }
 
+/// A master of a released version stops at a tag that it does not know.
+#[test]
+fn no_new_command_claims_a_released_level() {
+    let examples = all().into_iter().map(|command| proposal(command).into()).chain(all_added());
+    let commands = examples.map(|example| LogProposal::from(example).command);
+    let tags = std::collections::BTreeSet::from_iter(
+        commands.filter(|it| it.level() <= V2_LEVEL).map(|it| it.tag()),
+    );
+
+    assert_eq!(tags.len(), 50, "give a new command the unreleased feature level: {tags:?}");
+}
+
 #[test]
 fn the_released_enum_agrees_with_the_table() {
     for command in all() {

@@ -12,8 +12,8 @@
 //! | `grows` | The command makes the state larger, so it is refused while a master lacks disk space. |
 //! | `reads_values` | The outcome may depend on values in files. `cold_versions` in `state/keys` lists them. |
 //!
-//! The last four columns are expressions that can use the fields. Add new rows at the end, and never change
-//! the tag or the fields of a row.
+//! The last four columns are expressions that can use the fields. Add a new row to its subject, and never
+//! change the tag or the fields of a row.
 
 use super::{
     Expected,

@@ -47,7 +47,10 @@ const NAMES: &str = "\
     AddedRule FullRule FullViolation FullOutcome FullPlan hold_added full_violation full_plan check_full";
 
 /// The files and folders that may use one of the [`NAMES`].
-const EXCEPTIONS: [(&str, &str); 9] = [
+const EXCEPTIONS: [(&str, &str); 11] = [
+    // These tables generate the released enum along with the open one.
+    ("core/base/src/mark.rs", "CoverageMark"),
+    ("core/base/src/point.rs", "Failpoint"),
     // Released variants, fields and parameters have these types.
     ("core/raft", "TraceEvent"),
     ("core/src/contract.rs", "TraceEvent"),
@@ -61,9 +64,12 @@ const EXCEPTIONS: [(&str, &str); 9] = [
     ("sim/src/workloads/election/mod.rs", "poll_output"),
 ];
 
-/// Whether a file belongs to a module `released`.
+/// Whether a file belongs to its crate's module `released`. In `core/base`, each table has its own such module,
+/// because the adapters use the table's private items.
 fn is_adapter(file: &Path) -> bool {
-    file.with_extension("").iter().any(|part| part == "released")
+    let module = file.with_extension("");
+    CRATES.iter().any(|folder| module.starts_with(format!("{folder}/src/released")))
+        || (module.starts_with("core/base") && module.ends_with("released"))
 }
 
 fn is_test(file: &Path) -> bool {

@@ -65,3 +65,15 @@ fn a_budget_is_kept() {
     plant(None);
     assert!(!shrunk.finished && shrunk.plan == plan, "{shrunk:?}");
 }
+
+#[test]
+#[cfg_attr(not(feature = "planted-bugs"), ignore = "needs planted bugs: cargo xtask bugs")]
+fn a_shrunk_stall_keeps_its_time_limit_and_needs_its_bug() {
+    let plan = failing(Bug::named("collection-never-cleaned").unwrap());
+    let shrunk = shrink(&plan, options(2)).unwrap();
+    plant(None);
+
+    assert!(shrunk.finished && shrunk.faults == 0 && shrunk.operations <= 6, "{shrunk:?}");
+    assert_eq!(shrunk.plan.settle_ms, plan.settle_ms);
+    assert!(run_plan(&shrunk.plan, true, None).violation.is_none(), "it fails without the bug as well");
+}

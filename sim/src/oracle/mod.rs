@@ -43,6 +43,7 @@ pub mod retained_log;
 pub mod rights;
 mod segments;
 pub mod sources;
+pub(crate) mod stall;
 mod stamps;
 pub mod timestamps;
 mod unrepeated;

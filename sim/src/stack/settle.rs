@@ -3,7 +3,7 @@
 
 use super::{MILLISECOND, SimulatedClient, Simulation, World, damage::findings, history::open_jobs};
 use crate::{
-    oracle::{Invariant, reading::job_ended},
+    oracle::{Invariant, reading::job_ended, stall::Stall},
     plan::{ClientPlan, CorePlan, founders::CLUSTER},
     world::recoverable::{AvailableMachines, CoreMaster, kept_out, recoverable},
 };
@@ -75,12 +75,14 @@ impl Simulation {
                     world.excused = Some(reason);
                     return;
                 }
-                let message = format!(
-                    "{} ms after the faults, for {core:?}: open jobs: {open:?}; apart: {apart:?}; busy clients: {busy}; \
-                     executors: {idle:?}; members: {changing:?}",
-                    since / MILLISECOND
-                );
-                return world.fail(Invariant::Liveness, message);
+                let stall = Stall {
+                    has_begun: world.begun(),
+                    jobs: open.iter().map(|(id, state, _)| format!("job {id} is {state:?}")).collect(),
+                    replicas: apart,
+                    has_busy_clients: busy > 0,
+                    others: [idle, changing].into_iter().flatten().collect(),
+                };
+                return world.fail(Invariant::Liveness, stall.message(since / MILLISECOND));
             }
             if since / MILLISECOND >= canceled {
                 canceled += CANCEL_EVERY_MS;

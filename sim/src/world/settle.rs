@@ -8,7 +8,7 @@ use crate::{
     common::{endpoint::Endpoint, event::Event, time::MILLISECOND},
     machines::{executor::Executor, master::Master},
     metrics::marks::SimMark,
-    oracle::{Invariant, keys::unswept_key, pages::kept_room, reading::job_ended},
+    oracle::{Invariant, keys::unswept_key, pages::kept_room, reading::job_ended, stall::Stall},
     plan::{CorePlan, FaultKind, Operation, between, both_ways},
     workloads::client::Client,
 };
@@ -275,14 +275,16 @@ impl World {
                     .check(Invariant::ZeroRests, false, || format!("job {id} has no tasks, and a process"));
                 return;
             }
-            let open: Vec<String> =
-                open.iter().map(|(id, state, _)| format!("{id} {state:?} [{}]", self.tasks(id))).collect();
-            let message = format!(
-                "{} ms after the faults: open jobs: {}; apart: {apart:?}, clients busy: {busy}, executors: {idle:?}, members: {changing:?}, {unsure:?}",
-                since / MILLISECOND,
-                open.join(", ")
-            );
-            self.ledger.report(Invariant::Liveness, message);
+            let jobs =
+                open.iter().map(|(id, state, _)| format!("job {id} is {state:?} [{}]", self.tasks(id)));
+            let stall = Stall {
+                has_begun: self.begun(),
+                jobs: jobs.collect(),
+                replicas: apart,
+                has_busy_clients: busy,
+                others: [idle, changing, unsure].into_iter().flatten().collect(),
+            };
+            self.ledger.report(Invariant::Liveness, stall.message(since / MILLISECOND));
             return;
         }
         self.queue.push(self.time + LOOK, Event::SettleCheck);

@@ -9,6 +9,7 @@ mod bugs;
 mod machines;
 mod reduce;
 mod search;
+mod stalls;
 mod times;
 
 pub(crate) use bugs::shrink_each_bug;
@@ -126,22 +127,11 @@ pub(crate) fn shrink_run(plan: &RunPlan, options: Options<'_>) -> Option<ShrunkR
     let start = Instant::now();
     let outcome = options.level.execute(plan, true, None);
     let violation = outcome.violation.clone()?;
-    let mut search = Search::new(plan.clone(), violation.clone(), outcome.events, options, start);
-    let mut finished = false;
-    for others in [0, OTHER_SEEDS] {
-        search.others = others;
-        // Terminates, because each round but the last removes something.
-        while !search.over() {
-            if !round(&mut search) {
-                finished = true;
-                break;
-            }
-        }
-    }
-    search.stage = "round numbers";
-    if times::round(&mut search) {
-        times::truncate(&mut search);
-    }
+    let (search, finished) = stalls::shrink(plan, &violation, options, start).unwrap_or_else(|| {
+        let mut search = Search::new(plan.clone(), violation.clone(), outcome.events, options, start);
+        let finished = minimize(&mut search);
+        (search, finished)
+    });
     let (best, runs, cut) = (search.best, search.runs, search.cut);
     let outcome = options.level.execute(&best, true, None);
     let violation = outcome.violation.unwrap_or(violation);
@@ -159,6 +149,26 @@ pub(crate) fn shrink_run(plan: &RunPlan, options: Options<'_>) -> Option<ShrunkR
         plan: best.base.clone(),
     };
     Some(ShrunkRun { figures, plan: best, violation })
+}
+
+/// Runs the stages until they remove nothing, or time runs out. Returns whether they came to an end.
+fn minimize(search: &mut Search<'_>) -> bool {
+    let mut finished = false;
+    for others in [0, OTHER_SEEDS] {
+        search.others = others;
+        // Terminates, because each round but the last removes something.
+        while !search.over() {
+            if !round(search) {
+                finished = true;
+                break;
+            }
+        }
+    }
+    search.stage = "round numbers";
+    if times::round(search) {
+        times::truncate(search);
+    }
+    finished
 }
 
 /// Runs all stages once. Returns whether anything was removed.

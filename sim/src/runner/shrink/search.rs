@@ -3,7 +3,7 @@
 use super::{Options, Progress, operations};
 use crate::bugs::planted::{current, plant};
 use crate::{
-    oracle::{Invariant, InvariantViolation},
+    oracle::{Invariant, InvariantViolation, stall},
     plan::RunPlan,
 };
 use core::hash::Hasher;
@@ -163,9 +163,9 @@ impl<'a> Search<'a> {
         self.first(1, |plan, _| candidate(plan)).is_some()
     }
 
-    /// Whether this is a violation of the same rule.
+    /// Whether this is the same failure as that of the best plan.
     fn same(&self, violation: Option<&InvariantViolation>) -> bool {
-        violation.is_some_and(|violation| violation.rule == self.violation.rule)
+        violation.is_some_and(|violation| is_same(violation, &self.violation))
     }
 
     fn tell(&mut self) {
@@ -187,6 +187,13 @@ impl<'a> Search<'a> {
         self.violation.rule != Invariant::Panic
             && self.violation.time < self.best.base.duration_ms * 1_000_000
     }
+}
+
+/// Whether a candidate fails like the best plan. A stall must have no cause that the best plan lacks.
+pub(super) fn is_same(candidate: &InvariantViolation, best: &InvariantViolation) -> bool {
+    candidate.rule == best.rule
+        && (best.rule != Invariant::Liveness
+            || stall::causes(&candidate.message).is_subset(&stall::causes(&best.message)))
 }
 
 fn reseed(mut plan: RunPlan, number: u64) -> RunPlan {

@@ -189,6 +189,10 @@ mod planted {
             assert_eq!(code, Some(1), "{said}");
             assert!(said.contains(&rule) && log.contains(&format!("hash {hash}")), "{said}{log}");
             assert!(rules.contains_key(&rule), "{rule}");
+            let explained =
+                out(&sim(&scratch, &["replay", plan.to_str().unwrap(), "--bug", BUG, "--explain"]));
+            assert!(explained.contains(&format!("Broken promise: {rule}")), "{explained}");
+            assert!(error(&run).contains(&explained), "{}", error(&run));
             let page = fs::read_to_string(directory.join("timeline.html")).unwrap();
             assert!(page.contains(&hash) && page.contains("</html>"));
             // Without the bug, the plan is clean.

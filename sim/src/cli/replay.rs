@@ -7,7 +7,7 @@ use crate::{
     machines::tapes::Tapes,
     plan::RunPlan,
     record::outcome::{RunOutcome, Sink},
-    reports::timeline,
+    reports::{explanation::explain, timeline},
     runner::{
         recorded_run::execute_recorded,
         run::{Level, execute},
@@ -71,6 +71,9 @@ pub(super) struct ReplayArgs {
     /// Print only the result, without the events.
     #[arg(long, short)]
     quiet: bool,
+    /// Instead of the events, print why the run fails: the plan in words, and the relevant history.
+    #[arg(long, conflicts_with_all = ["verbose", "from", "output"])]
+    explain: bool,
     /// Also print messages between masters, writes and heartbeats.
     #[arg(long, short)]
     verbose: bool,
@@ -118,7 +121,7 @@ pub(super) fn replay(args: &ReplayArgs) -> anyhow::Result<ExitStatus> {
     let plan = args.plan.read(level, &args.limits)?;
     keep_panics();
     let tapes = args.tape.as_ref().map(|_| Tapes::default());
-    let sink = (!args.quiet && !json).then(|| printer(args, level));
+    let sink = (!args.quiet && !args.explain && !json).then(|| printer(args, level));
     let outcome = run_one(level, &plan, sink, args.verbose, tapes.clone());
     let tapes = match (&args.tape, tapes) {
         (Some(directory), Some(tapes)) => Some(tapes.write(directory)?),
@@ -127,12 +130,16 @@ pub(super) fn replay(args: &ReplayArgs) -> anyhow::Result<ExitStatus> {
     if let Some(path) = &args.timeline {
         draw(args, level, &plan, path)?;
     }
-    if json {
+    if args.explain {
+        println!("{}", explain(level, &plan).unwrap_or_else(|| "no invariant is violated".to_owned()));
+    } else if json {
         println!("{}", lines::replayed(level, &plan.base, &outcome, tapes));
     } else {
         text(args, &plan, &outcome, tapes);
     }
-    print_failure(plan.seed(), &outcome);
+    if !args.explain {
+        print_failure(plan.seed(), &outcome);
+    }
     let excused = outcome.excused.is_some();
     if let Some(why) = outcome.excused {
         eprintln!("  seed {} did not become whole, and could not: {why}", plan.seed());
@@ -171,7 +178,7 @@ fn draw(args: &ReplayArgs, level: Level, plan: &RunPlan, path: &Path) -> anyhow:
     let (outcome, recording) = execute_recorded(plan);
     let bug = current_key().map_or_else(String::new, |bug| format!(" --bug {bug}"));
     let command = format!("{} replay {}{}{bug}", level.command(), args.plan.text(), args.limits.text());
-    let page = timeline::page_of_run(&plan.base, &outcome, &recording, &command)?;
+    let page = timeline::page_of_run(plan, &outcome, &recording, &command)?;
     std::fs::write(path, page).with_context(|| format!("--timeline: cannot write {}", path.display()))
 }
 

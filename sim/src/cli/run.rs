@@ -4,7 +4,7 @@ use super::{
     BugArgs, ExitStatus, LimitArgs,
     level::LevelArg,
     report::{self, Format},
-    shrink::{clear, show},
+    shrink::{show, shrink_and_explain},
     threads,
 };
 use crate::{
@@ -231,13 +231,9 @@ fn shrink_failures(summary: &SearchResult, level: Level, args: &RunArgs) -> BTre
     let options = Options { level, budget: args.shrink_budget, threads, progress: &show };
     for (rule, group) in summary.groups() {
         let plan = level.plan_of(group.fastest, &args.limits.limits());
-        keep_panics();
-        let made = repro::shrink_and_write(&plan, options, &args.repro);
-        let _ = std::panic::take_hook();
-        clear();
-        match made {
-            Ok(Some((made, _))) => {
-                eprintln!("\nSHRUNK  {}, from seed {}\n{made}", rule.name(), group.fastest);
+        match shrink_and_explain(&plan, options, &args.repro) {
+            Ok(Some((made, _, explanation))) => {
+                eprintln!("\nSHRUNK  {}, from seed {}\n{explanation}\n{made}", rule.name(), group.fastest);
                 plans.insert(rule, made.directory.join(repro::PLAN));
             }
             // The failure needs the oracles to be off, or did not occur again.

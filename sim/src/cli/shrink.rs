@@ -9,7 +9,9 @@ use crate::{
         arguments::{length_of_time, seeds},
         panics::keep_panics,
     },
-    reports::repro,
+    oracle::InvariantViolation,
+    plan::RunPlan,
+    reports::repro::{self, Repro},
     runner::{
         run::Level,
         shrink::{Options, Progress, Row, Shrunk, ShrunkRun, shrink_each_bug},
@@ -19,7 +21,7 @@ use clap::Args;
 use std::{
     io::{IsTerminal, Write},
     ops::Range,
-    path::PathBuf,
+    path::{Path, PathBuf},
     time::Duration,
 };
 
@@ -68,6 +70,24 @@ pub(crate) fn clear() {
     }
 }
 
+/// Shrinks a plan, writes its directory, and explains the failure. `None`: the plan does not fail.
+pub(super) fn shrink_and_explain(
+    plan: &RunPlan,
+    options: Options<'_>,
+    root: &Path,
+) -> anyhow::Result<Option<(Repro, InvariantViolation, String)>> {
+    keep_panics();
+    let made = repro::shrink_and_write(plan, options, root).map(|made| {
+        made.map(|(made, violation)| {
+            let explanation = made.explain().unwrap_or_else(|error| format!("  no explanation: {error:#}"));
+            (made, violation, explanation)
+        })
+    });
+    let _ = std::panic::take_hook();
+    clear();
+    made
+}
+
 pub(super) fn shrink(args: &ShrinkArgs) -> anyhow::Result<ExitStatus> {
     let level = match args.level.here()? {
         Ok(level) => level,
@@ -82,18 +102,19 @@ pub(super) fn shrink(args: &ShrinkArgs) -> anyhow::Result<ExitStatus> {
     args.bug.plant();
     // Otherwise the settings of an older plan could not be shrunk.
     let plan = which.read(level, &args.limits)?.with_named_settings();
-    keep_panics();
-    let made = repro::shrink_and_write(&plan, options, &args.out);
-    let _ = std::panic::take_hook();
-    clear();
-    let made = made?;
+    let made = shrink_and_explain(&plan, options, &args.out)?;
     match (args.output, &made) {
         (Format::Text, None) => println!("no rule is broken: there is nothing to shrink"),
-        (Format::Text, Some((made, _))) => println!("{made}"),
+        (Format::Text, Some((made, _, explanation))) => {
+            eprintln!("{explanation}");
+            println!("{made}");
+        }
         (Format::Json, None) => println!("{}", lines::nothing_to_shrink(level, plan.seed())),
-        (Format::Json, Some((made, violation))) => println!("{}", lines::made(plan.seed(), made, violation)),
+        (Format::Json, Some((made, violation, _))) => {
+            println!("{}", lines::made(plan.seed(), made, violation))
+        }
     }
-    Ok(made.map_or(ExitStatus::Clean, |(made, _)| ExitStatus::of(made.violation.rule)))
+    Ok(made.map_or(ExitStatus::Clean, |(made, ..)| ExitStatus::of(made.violation.rule)))
 }
 
 fn bugs(args: &ShrinkArgs, options: Options<'_>) -> anyhow::Result<ExitStatus> {

@@ -51,6 +51,16 @@ fn numbers(value: &Value) -> Vec<u8> {
     }
 }
 
+/// The machine that a number in this field stands for, if it stands for one.
+pub(crate) fn actor(field: &str, number: u8) -> Option<Actor> {
+    let kinds = [
+        (&MASTERS[..], Actor::Master(number)),
+        (&EXECUTORS, Actor::Executor(number)),
+        (&CLIENTS, Actor::Client(number)),
+    ];
+    kinds.into_iter().find(|(fields, _)| fields.contains(&field)).map(|(_, actor)| actor)
+}
+
 /// The machines that a fault names; all masters, if it names none.
 #[must_use]
 pub fn touches(kind: &FaultKind, masters: u8) -> Vec<Actor> {
@@ -62,13 +72,7 @@ pub(crate) fn touched_by(kind: &impl Serialize, masters: u8) -> Vec<Actor> {
     let mut touched = Vec::new();
     if let Ok(Value::Object(fields)) = serde_json::to_value(kind) {
         for (name, value) in &fields {
-            if MASTERS.contains(&name.as_str()) {
-                touched.extend(numbers(value).into_iter().map(Actor::Master));
-            } else if EXECUTORS.contains(&name.as_str()) {
-                touched.extend(numbers(value).into_iter().map(Actor::Executor));
-            } else if CLIENTS.contains(&name.as_str()) {
-                touched.extend(numbers(value).into_iter().map(Actor::Client));
-            }
+            touched.extend(numbers(value).into_iter().filter_map(|number| actor(name, number)));
         }
     }
     if touched.is_empty() {

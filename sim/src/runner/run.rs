@@ -78,6 +78,15 @@ impl Level {
         }
     }
 
+    /// Runs a plan with oracles, and passes each line of its event log to `sink`.
+    pub(crate) fn execute_logged(self, plan: &RunPlan, sink: Sink) -> RunOutcome {
+        match self {
+            Self::Core => execute(plan, true, Some(sink), None),
+            #[cfg(madsim)]
+            Self::Stack => crate::stack::run::run_bounded(plan, Some(sink), false, None, u64::MAX).0,
+        }
+    }
+
     /// Runs a plan with oracles. `None`: it has more events than this.
     #[must_use]
     pub fn run_within(self, plan: &Plan, events_max: u64) -> Option<Outcome> {

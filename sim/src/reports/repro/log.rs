@@ -3,6 +3,9 @@
 use crate::{oracle::InvariantViolation, record::Recording};
 use core::fmt::Write;
 
+/// A longer log has only this many events from its beginning, and as many from its end.
+const EVENTS_AT_EACH_END: usize = 15_000;
+
 /// The information at the beginning of the log.
 pub(super) struct Head<'a> {
     pub(super) violation: Option<&'a InvariantViolation>,
@@ -20,6 +23,18 @@ fn beginning(head: &Head<'_>) -> String {
     let _ = writeln!(text, "# {}\n#", head.command);
     text
 }
+
+/// The events that a log shows, with their numbers. `None` stands for those that are left out.
+fn shown<T>(events: &[T]) -> impl Iterator<Item = Option<(usize, &T)>> {
+    let left_out = EVENTS_AT_EACH_END..events.len().saturating_sub(EVENTS_AT_EACH_END);
+
+    events.iter().enumerate().filter_map(move |(id, event)| match left_out.contains(&id) {
+        true => (id == left_out.start).then_some(None),
+        false => Some(Some((id, event))),
+    })
+}
+
+const GAP: &str = "# Events are left out here. The command above prints all of them with --verbose.\n";
 
 /// Runs a plan on the stack level. Returns its events: the true time in nanoseconds, and a line with machine, event and details.
 #[cfg(madsim)]
@@ -42,14 +57,18 @@ pub(super) fn stack_lines(
 pub(super) fn stack_text(head: &Head<'_>, lines: &[(u64, String)]) -> String {
     let mut text = beginning(head);
     let _ = writeln!(text, "# {:>13}  {:<4} {:<10} more", "seconds", "who", "what");
-    for (time, line) in lines {
+    for line in shown(lines) {
+        let Some((_, (time, line))) = line else {
+            text.push_str(GAP);
+            continue;
+        };
         let line = format!("{:>15.9}  {}", *time as f64 / 1e9, flat(line));
         let _ = writeln!(text, "{}", line.trim_end());
     }
     text
 }
 
-/// The whole log. Events have the same numbers as in the timeline.
+/// The log of the core level. Events have the same numbers as in the timeline.
 pub(super) fn text(head: &Head<'_>, recording: &Recording) -> String {
     let mut text = beginning(head);
     let kind = recording.events.iter().map(|event| event.kind.len()).max().unwrap_or(0).max(4);
@@ -58,7 +77,11 @@ pub(super) fn text(head: &Head<'_>, recording: &Recording) -> String {
         "# {:>13}  {:>7}  {:>7}  {:<9}  {:>4}  {:>6}  {:<kind$}  what",
         "seconds", "event", "cause", "who", "term", "commit", "kind"
     );
-    for (id, event) in recording.events.iter().enumerate() {
+    for event in shown(&recording.events) {
+        let Some((id, event)) = event else {
+            text.push_str(GAP);
+            continue;
+        };
         let cause = event.cause.map_or_else(String::new, |cause| cause.to_string());
         let (term, commit) =
             event.raft.map_or_else(Default::default, |(term, commit)| (term.to_string(), commit.to_string()));
@@ -86,6 +109,19 @@ mod tests {
         plan::{Limits, generate},
         record::run_recorded,
     };
+
+    #[test]
+    fn a_long_log_keeps_both_ends_and_marks_its_gap_once() {
+        let whole = 2 * EVENTS_AT_EACH_END;
+        for (count, gaps) in [(0, 0), (EVENTS_AT_EACH_END + 1, 0), (whole, 0), (whole + 1, 1), (9 * whole, 1)]
+        {
+            let events = vec![(); count];
+            let ids = Vec::from_iter(shown(&events).flatten().map(|(id, ())| id));
+
+            assert_eq!((ids.len(), ids.last().copied()), (count.min(whole), count.checked_sub(1)));
+            assert_eq!(shown(&events).filter(Option::is_none).count(), gaps);
+        }
+    }
 
     #[test]
     fn every_event_has_one_line_and_the_columns_are_straight() {

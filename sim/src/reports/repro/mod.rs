@@ -7,7 +7,7 @@ use crate::{
     bugs::planted::current_key,
     oracle::{InvariantViolation, Violation},
     plan::{Plan, RunPlan},
-    reports::timeline,
+    reports::{explanation::explain, timeline},
     runner::{
         recorded_run::execute_recorded,
         run::Level,
@@ -46,6 +46,16 @@ pub struct Repro {
     pub kept: bool,
     /// The command that runs the plan.
     pub command: String,
+}
+
+impl Repro {
+    /// Why the plan in the directory fails, on one screen.
+    pub(crate) fn explain(&self) -> anyhow::Result<String> {
+        let path = self.directory.join(PLAN);
+        let text = fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
+        let plan = RunPlan::read(&text).map_err(|error| anyhow::anyhow!("{}: {error}", path.display()))?;
+        explain(self.level, &plan).with_context(|| format!("{} does not fail again", path.display()))
+    }
 }
 
 impl fmt::Display for Repro {
@@ -116,7 +126,7 @@ fn write_shrunk(shrunk: ShrunkRun, level: Level, root: &Path) -> anyhow::Result<
             let head =
                 log::Head { violation: outcome.violation.as_ref(), hash: outcome.hash, command: &command };
             put(LOG, log::text(&head, &recording))?;
-            put(TIMELINE, timeline::page_of_run(&plan.base, &outcome, &recording, &command)?)?;
+            put(TIMELINE, timeline::page_of_run(plan, &outcome, &recording, &command)?)?;
             outcome
         }
         #[cfg(madsim)]

@@ -2,8 +2,9 @@
 
 use crate::{
     common::endpoint::Actor,
-    plan::Plan,
+    plan::RunPlan,
     record::{Fate, Recording, outcome::RunOutcome},
+    reports::explanation::{client_role, describe_faults},
 };
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -28,27 +29,27 @@ impl<'a> Texts<'a> {
 }
 
 /// All data that the page needs.
-pub(super) fn columns(plan: &Plan, outcome: &RunOutcome, recording: &Recording, command: &str) -> Value {
+pub(super) fn columns(plan: &RunPlan, outcome: &RunOutcome, recording: &Recording, command: &str) -> Value {
     let first = recording.events.len().saturating_sub(EVENTS_MAX);
     let mut texts = Texts::default();
     let lane = |actor: Actor| recording.actors.iter().position(|other| *other == actor).unwrap_or(0);
     let events = events(recording, first, &lane, &mut texts);
     let clients = clients(recording, &mut texts);
     let executors = executors(recording, &mut texts);
-    let bands = bands(recording, &lane);
+    let bands = bands(plan, recording, &lane);
     json!({
         "violation": outcome.violation.as_ref().map(|violation| json!({
             "rule": violation.rule.name(),
             "message": violation.message,
             "step": violation.step,
         })),
-        "seed": plan.seed.to_string(),
+        "seed": plan.seed().to_string(),
         "hash": format!("{:016x}", outcome.hash),
         "command": command,
         "left_out": first,
         "end": recording.end,
-        "settle": plan.duration_ms * 1_000_000,
-        "actors": recording.actors.iter().map(|actor| actor_of(*actor)).collect::<Vec<_>>(),
+        "settle": plan.base.duration_ms * 1_000_000,
+        "actors": recording.actors.iter().map(|actor| actor_of(plan, *actor)).collect::<Vec<_>>(),
         "events": events,
         "messages": messages(recording, first, &lane),
         "bands": bands,
@@ -59,7 +60,7 @@ pub(super) fn columns(plan: &Plan, outcome: &RunOutcome, recording: &Recording, 
     })
 }
 
-fn actor_of(actor: Actor) -> Value {
+fn actor_of(plan: &RunPlan, actor: Actor) -> Value {
     let (kind, place) = match actor {
         Actor::Cluster => ("cluster", 0),
         Actor::Master(place) => ("master", place),
@@ -67,7 +68,8 @@ fn actor_of(actor: Actor) -> Value {
         Actor::Client(place) => ("client", place),
     };
     let name = if actor == Actor::Cluster { "cluster".to_owned() } else { actor.to_string() };
-    json!({ "kind": kind, "place": place, "name": name })
+    let role = if let Actor::Client(client) = actor { client_role(plan, client) } else { None };
+    json!({ "kind": kind, "place": place, "name": name, "role": role })
 }
 
 fn events<'a>(
@@ -130,11 +132,12 @@ fn messages(recording: &Recording, first: usize, lane: &impl Fn(Actor) -> usize)
     json!({ "from": from, "to": to, "takes": takes, "fate": fate, "by": by })
 }
 
-fn bands(recording: &Recording, lane: &impl Fn(Actor) -> usize) -> Value {
+fn bands(plan: &RunPlan, recording: &Recording, lane: &impl Fn(Actor) -> usize) -> Value {
+    let texts = Vec::from_iter(describe_faults(plan));
     let band = |band: &crate::record::Band| {
         let touches: Vec<usize> = band.touches.iter().map(|actor| lane(*actor)).collect();
         json!({
-            "from": band.from, "to": band.to, "name": band.name.replace('_', " "), "text": band.text,
+            "from": band.from, "to": band.to, "name": band.name.replace('_', " "), "text": texts.get(band.fault).unwrap_or(&band.text),
             "touches": touches, "effective": band.effective,
         })
     };

@@ -45,7 +45,7 @@ function updateLabels() {
     const { y, height } = view.lanes[lane];
     const button = element("button", undefined, { type: "button", "aria-pressed": String(view.shown[lane] === 1), title: `Hide or show ${actor.name}` });
     button.style.top = `${y + 1}px`;
-    button.append(element("b", actor.name));
+    button.append(element("b", actor.role ? `${actor.role} ${actor.place}` : actor.name));
     const words = shortState(actor, lane, time);
     if (view.shown[lane] && height > 36 && words) button.append(element("small", words));
     button.onclick = () => {

@@ -4,7 +4,7 @@
 mod data;
 
 use crate::{
-    plan::Plan,
+    plan::{Plan, RunPlan},
     record::{
         Recording,
         outcome::{Outcome, RunOutcome},
@@ -27,12 +27,12 @@ const SCRIPTS: [&str; 6] = [
 /// # Errors
 /// The data cannot be written as JSON.
 pub fn page(plan: &Plan, outcome: &Outcome, recording: &Recording, command: &str) -> anyhow::Result<String> {
-    page_of_run(plan, &outcome.clone().into(), recording, command)
+    page_of_run(&plan.clone().into(), &outcome.clone().into(), recording, command)
 }
 
 /// Like [`page`], with the whole outcome.
 pub(crate) fn page_of_run(
-    plan: &Plan,
+    plan: &RunPlan,
     outcome: &RunOutcome,
     recording: &Recording,
     command: &str,

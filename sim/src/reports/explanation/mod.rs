@@ -1,0 +1,79 @@
+//! Explains a failure on one screen: the broken promise, the plan in words, and the history of whatever the
+//! violation names. It works from the event log, so both levels and all invariants share it.
+
+mod condense;
+mod history;
+mod plan;
+mod roles;
+
+pub(crate) use plan::describe_faults;
+pub(crate) use roles::client_role;
+
+use crate::{plan::RunPlan, runner::run::Level};
+use condense::{condense, excerpt};
+use history::History;
+use std::sync::{Arc, Mutex, PoisonError};
+
+/// The most characters in a line.
+const WIDTH: usize = 140;
+/// The most lines of the violation's message, of the plan, and of the history.
+const MESSAGE_LINES: usize = 4;
+const PLAN_LINES: usize = 12;
+const HISTORY_LINES: usize = 16;
+
+/// Runs a plan, and explains its failure. `None`: it violates no invariant.
+pub(crate) fn explain(level: Level, plan: &RunPlan) -> Option<String> {
+    let history = Arc::new(Mutex::new(History::default()));
+    let shared = Arc::clone(&history);
+    let sink = Box::new(move |time: u64, line: &str| {
+        shared.lock().unwrap_or_else(PoisonError::into_inner).add(time, line);
+    });
+    let violation = level.execute_logged(plan, sink).violation?;
+    let history = history.lock().unwrap_or_else(PoisonError::into_inner);
+
+    let message = condense(&violation.message);
+    let mut lines = vec![format!("  Broken promise: {}", violation.rule.name())];
+    lines.extend(wrap(&message).into_iter().map(|line| format!("    {line}")));
+
+    lines.push(format!("  Plan: {}", plan::describe_cluster(plan)));
+    let steps = plan::steps(plan);
+    lines.extend(steps.iter().take(PLAN_LINES).map(|(at_ms, text)| row(at_ms * 1_000_000, text, "")));
+    if steps.len() > PLAN_LINES {
+        lines.push(format!("    and {} more steps", steps.len() - PLAN_LINES));
+    }
+
+    let subject = history.subject(&message);
+    lines.push(
+        subject.as_ref().map_or_else(|| "  Last events:".to_owned(), |it| format!("  History of {it}:")),
+    );
+    let focus = subject.as_ref().map_or("", |it| it.name.as_str());
+    let events = history.about(subject.as_ref(), HISTORY_LINES);
+    lines.extend(events.iter().map(|(time, text)| row(*time, text, focus)));
+    lines.push(row(violation.time.max(history.end()), "the promise is broken", ""));
+
+    Some(lines.join("\n"))
+}
+
+/// A line with a time in nanoseconds. If the text is too long, the part around `focus` is kept.
+fn row(time: u64, text: &str, focus: &str) -> String {
+    let time = format!("  {:>9.3} s  ", time as f64 / 1e9);
+    format!("{time}{}", excerpt(text, focus, WIDTH - time.len()))
+}
+
+fn wrap(text: &str) -> Vec<String> {
+    let width = WIDTH - 4;
+    let mut lines = vec![String::new()];
+
+    for word in text.split_whitespace() {
+        let is_last = lines.len() == MESSAGE_LINES;
+        match lines.last_mut() {
+            Some(line) if line.is_empty() => line.push_str(word),
+            Some(line) if is_last || line.len() + word.len() < width => line.extend([" ", word]),
+            _ => lines.push(word.to_owned()),
+        }
+    }
+    lines.iter().map(|line| excerpt(line, "", width)).collect()
+}
+
+#[cfg(test)]
+mod tests;

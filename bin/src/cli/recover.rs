@@ -128,7 +128,9 @@ impl RecoverArgs {
         }
 
         let disk: Arc<dyn Disk> = Arc::new(FileDisk::existing(&directory).map_err(SurvivorError::from)?);
-        if !self.dry_run && heir::finish(&*disk).map_err(SurvivorError::from)? {
+        let was_interrupted = !self.dry_run && heir::finish(&*disk).map_err(SurvivorError::from)?;
+        // The interrupted recovery may not have skipped any revisions. Skipping them twice does no harm.
+        if was_interrupted && self.bump_revision.is_none() {
             return finished(&directory, &*disk, format);
         }
 
@@ -287,7 +289,7 @@ fn describe(directory: &Path, salvage: &Salvage) -> Vec<String> {
     );
     lines.extend(dropping::describe(directory, survivor));
     if let skipped @ 1.. = survivor.skipped_revisions() {
-        lines.push(format!("skips: {skipped} revisions"));
+        lines.push(format!("skips: {skipped} revisions, and discards the history of all keys"));
     }
     lines.extend(losses(salvage));
     lines.extend(salvage.check().err().map(|unfit| format!("unfit: {unfit}")));

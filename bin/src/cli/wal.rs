@@ -240,8 +240,9 @@ fn print_report(report: &Report, format: Format) -> Result<(), Failure> {
     output::line(&lines.join("\n"))
 }
 
-const REUSED_REVISIONS: &str = "the revisions of lost writes will be used again; on a single-member cluster, prevent that \
-    before you start the master: `quorate recover --force-new-cluster --bump-revision 1000000000`";
+const REUSED_REVISIONS: &str = "the revisions of lost writes may be used again; to prevent that on a single-member cluster, \
+    run `quorate recover --data-dir DIRECTORY --node ID --force-new-cluster --bump-revision 1000000000` after the repair, \
+    and before you start the master";
 
 fn accept_loss(disk: &Arc<dyn Disk>, dry_run: bool) -> Result<Option<Loss>, Failure> {
     inspect::accept_loss(disk, dry_run).map_err(|error| match error {

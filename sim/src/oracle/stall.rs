@@ -2,6 +2,9 @@
 
 use std::collections::BTreeSet;
 
+/// Stands between two reasons. A semicolon can also occur within one.
+const SEPARATOR: &str = "; also, ";
+
 /// What is still unfinished when the recovery phase runs out of time.
 pub(crate) struct Stall {
     /// Whether the cluster has ever committed an entry.
@@ -24,13 +27,13 @@ impl Stall {
         reasons.extend(self.others);
         reasons.extend(self.has_busy_clients.then(|| "clients wait for responses".to_owned()));
 
-        format!("{waited_ms} ms after the faults: {}", reasons.join("; "))
+        format!("{waited_ms} ms after the faults: {}", reasons.join(SEPARATOR))
     }
 }
 
 /// The kinds of reasons in a stall's message, without the names and numbers that change when a plan shrinks.
 pub(crate) fn causes(message: &str) -> BTreeSet<Vec<&str>> {
-    let reasons = message.split_once(": ").map_or(message, |(_, reasons)| reasons).split("; ");
+    let reasons = message.split_once(": ").map_or(message, |(_, reasons)| reasons).split(SEPARATOR);
 
     reasons
         .map(|reason| {
@@ -45,7 +48,7 @@ mod tests {
     use super::*;
 
     fn message(jobs: &[&str], other: &str) -> String {
-        let jobs = jobs.iter().map(|job| format!("job {job} is Running")).collect();
+        let jobs = jobs.iter().map(|job| format!("job {job} is Running [slots 1; 0: {job}]")).collect();
         let others = Vec::from_iter((!other.is_empty()).then(|| other.to_owned()));
         Stall { has_begun: true, jobs, replicas: None, has_busy_clients: false, others }.message(9)
     }

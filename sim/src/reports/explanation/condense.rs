@@ -112,7 +112,7 @@ pub(super) fn excerpt(text: &str, focus: &str, width: usize) -> String {
     }
 
     let at = text.find(focus).map_or(0, |at| text[..at].chars().count());
-    if at + focus.len() + width / 4 < width {
+    if at < width / 2 || at + focus.len() + width / 4 < width {
         return String::from_iter(letters[..width - 1].iter().chain(&['…']));
     }
 

@@ -1,6 +1,7 @@
 //! Selects the events of a run that concern the job, key, segment or machine that a violation names.
 
 use super::condense::condense;
+use crate::common::endpoint::Actor;
 use std::{
     collections::{BTreeSet, VecDeque},
     fmt,
@@ -66,8 +67,7 @@ impl Subject {
             Kind::Task => words.any(|word| word == self.name || job_of(&self.name) == Some(word)),
             Kind::Name => words.any(|word| word == self.name || job_of(word) == Some(&self.name)),
             Kind::Segment => words.any(|word| word == self.name),
-            // The two levels name a master differently.
-            Kind::Node => ["node ", "m"].iter().any(|it| event.actor.strip_prefix(it) == Some(&self.name)),
+            Kind::Node => event.actor.strip_prefix("node ") == Some(&self.name),
         }
     }
 }
@@ -75,6 +75,20 @@ impl Subject {
 fn words(text: &str) -> impl Iterator<Item = &str> {
     text.split(|letter: char| !letter.is_alphanumeric() && !"-_/".contains(letter))
         .filter(|it| !it.is_empty())
+}
+
+/// The plan's name for an actor of the stack level, whose log counts clients from 1.
+fn stack_actor(name: &str) -> Option<String> {
+    let (kind, number) = name.split_at_checked(1)?;
+    let number: u8 = number.parse().ok()?;
+
+    let actor = match kind {
+        "m" => Actor::Master(number.checked_sub(1)?),
+        "e" => Actor::Executor(number),
+        "c" | "p" => Actor::Client(number.checked_sub(1)?),
+        _ => return None,
+    };
+    Some(actor.to_string())
 }
 
 /// The job, if the word is a task such as `web/0`.
@@ -98,7 +112,9 @@ impl History {
         if self.events.len() == EVENTS_MAX {
             self.events.pop_front();
         }
-        let actor = Vec::from_iter(name.into_iter().chain(number)).join(" ");
+        let actor = name
+            .and_then(stack_actor)
+            .unwrap_or_else(|| Vec::from_iter(name.into_iter().chain(number)).join(" "));
         parts.next_if_eq(&"trace");
         self.events.push_back(Event { time, actor, text: condense(&Vec::from_iter(parts).join(" ")) });
     }
@@ -140,7 +156,7 @@ impl History {
         let is_wanted = |event: &&Event| {
             let is_about = subject.is_none_or(|it| it.concerns(event));
             let is_response = event.text.starts_with("answered") && waiting.remove(&event.actor);
-            if is_about && event.text.starts_with("ask") {
+            if is_about && (event.text.starts_with("ask") || event.text.starts_with("calls")) {
                 waiting.insert(event.actor.clone());
             }
             is_about || is_response || CONTEXT.iter().any(|it| event.text.contains(it))
@@ -149,15 +165,20 @@ impl History {
 
         for event in self.events.iter().filter(is_wanted) {
             let recent = rows.len().saturating_sub(LOOP_LENGTH);
-            match rows[recent..].iter_mut().find(|(known, _)| is_repetition(known, event)) {
+            match (recent..rows.len()).find(|&at| is_repetition(rows[at].0, event)) {
                 // Every master reports the events of the replicated state.
-                Some((known, count)) => *count += usize::from(known.actor == event.actor),
+                Some(at) if rows[at].0.actor != event.actor => {}
+                // The latest occurrence may be the wrong one, as with a stale read, so it keeps its place.
+                Some(at) => {
+                    let (_, count) = rows.remove(at);
+                    rows.push((event, count + 1));
+                }
                 None => rows.push((event, 1)),
             }
         }
 
         let describe = |(event, count): &(&Event, usize)| {
-            let count = if *count > 1 { format!("({count} times) ") } else { String::new() };
+            let count = if *count > 1 { format!("({count} times so far) ") } else { String::new() };
             (event.time, format!("{:<9} {count}{}", event.actor, event.text))
         };
         rows[rows.len().saturating_sub(most)..].iter().map(describe).collect()

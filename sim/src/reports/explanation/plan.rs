@@ -3,7 +3,7 @@
 use super::{condense::condense, roles::client_role};
 use crate::{
     common::{endpoint::Actor, wire::Request},
-    plan::{ActionKind, Operation, RunPlan, places},
+    plan::{ActionKind, Look, Operation, RunPlan, places},
     workloads::{actions::ActionRequest, jobs},
 };
 use serde::Serialize;
@@ -156,6 +156,11 @@ fn describe_action(action: &ActionKind, for_ms: u64) -> String {
 fn describe_operation(operation: &Operation) -> String {
     if let Operation::Declare { step, luck } = *operation {
         return sends(&Request::V1(jobs::request(step, luck)));
+    }
+
+    // Its field `from` is the number of a task, whereas in a fault it is a master.
+    if let Operation::Look { at: Look::Tasks { id, from, limit } } = operation {
+        return format!("reads the tasks of job {id} (from: {from}, limit: {limit})");
     }
 
     let (kind, fields) = fields_of(operation, "do");

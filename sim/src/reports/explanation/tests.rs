@@ -27,6 +27,7 @@ fn an_excerpt_fits_and_shows_its_focus_wherever_that_is() {
         let text = format!("{}4711{}", "ä".repeat(at), "ö".repeat(300 - at));
         let shown = excerpt(&text, "4711", 80);
         assert!(shown.chars().count() <= 80 && shown.contains("4711"), "{at}: {shown}");
+        assert!(excerpt(&text, &"ö".repeat(at), 80).chars().count() <= 80);
     }
 }
 
@@ -56,18 +57,18 @@ fn the_history_has_the_events_of_the_subject_and_counts_repetitions() {
         r#"client 0  ask       -> 1 submit "web""#,
         r#"client 0  ask       -> 2 submit "web""#,
         r#"node 1    asked     submit "web" by 0"#,
-        r#"c1   asks       put b"k1"=b"x""#,
+        r#"c2   asks       put b"k1"=b"x""#,
         "node 1    trace     TaskOnline web/0@7",
         "node 2    trace     TaskOnline web/0@7",
         "exec 0    up        web/1@7",
         "client 2  answered  @9 rows of segment 4001",
-        "c1   answered   revision 2",
+        "c2   answered   revision 2",
     ];
     (0..).zip(lines).for_each(|(time, line)| history.add(time, line));
 
     for (message, subject, times) in [
-        ("on node 2, web/0@7 runs twice", "task web/0", &[0, 4][..]),
-        ("job web has not ended", "\"web\"", &[0, 4, 6]),
+        ("on node 2, web/0@7 runs twice", "task web/0", &[1, 4][..]),
+        ("job web has not ended", "\"web\"", &[1, 4, 6]),
         ("x is not in k1", "\"k1\"", &[3, 8]),
         ("segment 4001 is too large", "segment 4001", &[7]),
         ("node 2 votes twice", "node 2", &[5]),
@@ -78,7 +79,19 @@ fn the_history_has_the_events_of_the_subject_and_counts_repetitions() {
         assert_eq!(Vec::from_iter(events.iter().map(|(time, _)| *time)), times, "{message}");
     }
     assert!(history.subject("nothing is named").is_none());
-    assert_eq!(history.about(None, 10)[0].1, r#"client 0  (2 times) ask -> 1 submit "web""#);
+    assert_eq!(history.about(None, 10)[0].1, r#"client 0  (2 times so far) ask -> 2 submit "web""#);
+}
+
+#[test]
+fn a_stale_read_stays_after_the_write_that_it_missed() {
+    let mut history = History::default();
+    let read = [r#"c1   calls      get "k1""#, "c1   answered   v1"];
+    let write = [r#"c2   calls      put "k1""#, "c2   answered   done"];
+    (0..).zip([read, write, read].concat()).for_each(|(time, line)| history.add(time, line));
+
+    let events = history.about(history.subject("k1 is stale").as_ref(), 10);
+    assert_eq!(Vec::from_iter(events.iter().map(|(time, _)| *time)), [2, 3, 4, 5]);
+    assert_eq!(events[3].1, "client 0  (2 times so far) answered v1");
 }
 
 #[test]

@@ -40,7 +40,10 @@ pub(super) fn shrink<'a>(
     let original_ms = plan.base.settle_ms;
     SHORT_LIMITS_MS.into_iter().filter(|limit_ms| 2 * limit_ms <= original_ms).find_map(|limit_ms| {
         let (short, found, events) = stalls_within(plan, limit_ms)?;
-        let mut search = Search::new(short, found, events, options, start);
+        // If this attempt leads nowhere, the later ones still have time.
+        let spent = start.elapsed();
+        let budget = spent + options.budget.saturating_sub(spent) * 2 / 3;
+        let mut search = Search::new(short, found, events, Options { budget, ..options }, start);
         let is_finished = minimize(&mut search);
 
         (search.best, search.violation, _) = stalls_within(&search.best, original_ms)?;

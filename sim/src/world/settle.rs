@@ -214,7 +214,6 @@ impl World {
             self.open_executors();
             (0..self.executors.len() as u8).for_each(|place| self.ask_for_garbage(place));
         }
-        let apart = self.differing_replicas();
         let busy = self.clients.iter().any(|client| client.busy.is_some() || !client.urgent.is_empty());
         for at in 0..self.masters.len() {
             // A master may have stopped only after the faults, for instance a slow one that had yet to notice a failed write.
@@ -228,6 +227,8 @@ impl World {
                 self.start_agent(at as u8, self.executors[at].run);
             }
         }
+        // Only now, so that the run does not end before a master that has just started has caught up.
+        let apart = self.differing_replicas();
         let idle = self
             .unsettled_executor()
             .or_else(|| self.unknown_level())

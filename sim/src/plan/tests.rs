@@ -339,5 +339,5 @@ fn a_change_of_what_seeds_mean_comes_with_a_new_number() {
         core::hash::Hasher::write(&mut hasher, &plan);
     }
     let made = (GENERATOR, core::hash::Hasher::finish(&hasher));
-    assert_eq!(made, (42, 0x705a_c25f_bdb4_d547), "{made:x?}");
+    assert_eq!(made, (43, 0x67cf_0899_f3a8_07a1), "{made:x?}");
 }

@@ -37,7 +37,7 @@ use crate::common::{endpoint::PLACES, random::again};
 use quorate_core::{level::VALUE_FILES_LEVEL, random::Rng};
 
 /// Increased with every change of the plans that seeds generate.
-pub const GENERATOR: u32 = 42;
+pub const GENERATOR: u32 = 43;
 
 /// The limits of generated plans.
 #[derive(Clone, Copy, Debug)]

@@ -2,7 +2,7 @@
 
 use super::{Stage, stage::READY_MS};
 use crate::plan::{FaultKind, LogPlan, Operation};
-use quorate_core::level::{FEATURE_LEVEL, FIRST_LEVEL, SHIPPED_LEVEL, TICKS_LEVEL};
+use quorate_core::level::{FEATURE_LEVEL, FIRST_LEVEL, SHIPPED_LEVEL, TICKS_LEVEL, TIMESTAMPS_LEVEL};
 
 /// Until then one master has an older program.
 const UPGRADED_MS: u64 = 3_000;
@@ -21,10 +21,15 @@ pub(super) fn back_and_forth(stage: &mut Stage) {
     // The level is held at the end, when all logs must have left the higher one.
     times.truncate(times.len().saturating_sub(1) | 1);
 
+    // A collection leaves messages in a feed, which a downgrade below the level of feeds must delete.
+    let lowest = stage.in_turn(&[TICKS_LEVEL, TIMESTAMPS_LEVEL, TICKS_LEVEL]);
+    if lowest < TICKS_LEVEL {
+        stage.ask(0, READY_MS, Operation::CreateCollection { name: "levels".to_owned() });
+    }
+
     let writers = stage.clients(4);
     for (round, at_ms) in times.into_iter().enumerate() {
-        let most =
-            if round % 2 == 0 { stage.pick(&[SHIPPED_LEVEL, SHIPPED_LEVEL - 1, TICKS_LEVEL]) } else { 0 };
+        let most = if round % 2 == 0 { stage.pick(&[SHIPPED_LEVEL, SHIPPED_LEVEL - 1, lowest]) } else { 0 };
         stage.ask(0, at_ms, Operation::HoldLevel { most });
 
         for writer in writers.clone() {

@@ -45,6 +45,13 @@ pub struct Access {
 
 pub(crate) type Tables = Access;
 
+// Programs may pass these released types to `catch_unwind`.
+const _: () = {
+    const fn is_unwind_safe<T: core::panic::UnwindSafe + core::panic::RefUnwindSafe>() {}
+    is_unwind_safe::<Access>();
+    is_unwind_safe::<super::rights::Rights<'_>>();
+};
+
 /// An entry as this feature's rules see it.
 pub(crate) type Txn<'a> = ApplyTxn<'a, &'a mut Tables>;
 

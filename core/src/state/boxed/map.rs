@@ -1,12 +1,23 @@
 //! A map with boxed keys and values.
 
 use super::tree::{self, BoxedKey, Entries, Key, ONE_TYPE, Probe, Shared, Tree, Value, comparing, unboxed};
-use core::{borrow::Borrow, fmt, marker::PhantomData, mem, ops::RangeBounds};
+use core::{
+    borrow::Borrow,
+    fmt,
+    marker::PhantomData,
+    mem,
+    ops::RangeBounds,
+    panic::{RefUnwindSafe, UnwindSafe},
+};
 use std::sync::Arc;
 
 /// An ordered map. Cloning it takes constant time.
 #[derive(Clone)]
 pub(crate) struct BoxedMap<K, V>(Tree, PhantomData<(K, V)>);
+
+// The tree's `dyn Any` hides that it holds only these types. Released types that contain a table have both traits.
+impl<K: RefUnwindSafe, V: RefUnwindSafe> UnwindSafe for BoxedMap<K, V> {}
+impl<K: RefUnwindSafe, V: RefUnwindSafe> RefUnwindSafe for BoxedMap<K, V> {}
 
 impl<K: Key, V: Value> BoxedMap<K, V> {
     pub(crate) fn len(&self) -> usize {

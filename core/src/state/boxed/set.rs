@@ -1,11 +1,21 @@
 //! A set with boxed items.
 
 use super::tree::{self, BoxedKey, Entries, Key, Probe, Tree, comparing};
-use core::{borrow::Borrow, fmt, marker::PhantomData, ops::RangeBounds};
+use core::{
+    borrow::Borrow,
+    fmt,
+    marker::PhantomData,
+    ops::RangeBounds,
+    panic::{RefUnwindSafe, UnwindSafe},
+};
 
 /// An ordered set. Cloning it takes constant time.
 #[derive(Clone)]
 pub(crate) struct BoxedSet<T>(Tree, PhantomData<T>);
+
+// See the same lines for `BoxedMap`.
+impl<T: RefUnwindSafe> UnwindSafe for BoxedSet<T> {}
+impl<T: RefUnwindSafe> RefUnwindSafe for BoxedSet<T> {}
 
 impl<T: Key> BoxedSet<T> {
     pub(crate) fn len(&self) -> usize {

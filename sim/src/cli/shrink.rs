@@ -111,7 +111,7 @@ pub(super) fn shrink(args: &ShrinkArgs) -> anyhow::Result<ExitStatus> {
         }
         (Format::Json, None) => println!("{}", lines::nothing_to_shrink(level, plan.seed())),
         (Format::Json, Some((made, violation, _))) => {
-            println!("{}", lines::made(plan.seed(), made, violation))
+            println!("{}", lines::made(plan.seed(), made, violation));
         }
     }
     Ok(made.map_or(ExitStatus::Clean, |(made, ..)| ExitStatus::of(made.violation.rule)))

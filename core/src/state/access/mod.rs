@@ -49,7 +49,7 @@ pub(crate) type Tables = Access;
 const _: () = {
     const fn is_unwind_safe<T: core::panic::UnwindSafe + core::panic::RefUnwindSafe>() {}
     is_unwind_safe::<Access>();
-    is_unwind_safe::<super::rights::Rights<'_>>();
+    is_unwind_safe::<Rights<'_>>();
 };
 
 /// An entry as this feature's rules see it.

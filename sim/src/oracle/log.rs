@@ -87,6 +87,14 @@ impl Logs {
         let bytes = core::mem::replace(&mut told.bytes, raft.log_bytes()).min(raft.log_bytes());
         snapshot_due(ledger, master, told, plan);
 
+        // A new leader derives its counters from its log. A wrong start value is gone by the end of the run.
+        if raft.role() == Role::Leader && !master.led {
+            let counted = raft.check_books();
+            ledger.check(Invariant::BooksKept, counted.is_ok(), || {
+                format!("node {} becomes the leader: {counted:?}", master.id)
+            });
+        }
+
         let released = told.released;
         let first_before = core::mem::replace(&mut told.first, raft.first_index());
         let piece = limits::several_pieces(limits::RELEASED_ENTRIES as usize) as u64;
@@ -95,6 +103,9 @@ impl Logs {
             // Entries that are not durable on its own disk are kept until they are.
             let holds = raft.first_index() > released.min(raft.durable_index())
                 || raft.first_index().0 >= first_before.0 + piece
+                // The cut after a downgrade can leave an absent follower behind. Only the next step sees that.
+                || (raft.first_index() > first_before
+                    && raft.first_index().0 == node.state().level_record().lowered_at + 1)
                 || (bytes <= held && lacked(raft, now, plan).is_some_and(|has| has < released))
                 || (bytes <= plan.log.held_bytes.min(node.state().bytes())
                     && spares_a_snapshot(node, released));

@@ -262,8 +262,10 @@ impl World {
             AgentOutput::Extend { deadline } => self.extend(at, deadline),
             AgentOutput::Trace(event) => {
                 self.line(Endpoint::Executor(place), "trace", || format!("{event:?}"));
-                if matches!(event, quorate_core::agent::AgentTrace::Fenced { .. }) {
-                    self.check_lease_kept(place);
+                match event {
+                    quorate_core::agent::AgentTrace::Registered { .. } => self.note_registration(place),
+                    quorate_core::agent::AgentTrace::Fenced { .. } => self.check_lease_kept(place),
+                    _ => {}
                 }
             }
             AgentOutput::Stop => {

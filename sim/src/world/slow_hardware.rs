@@ -26,6 +26,8 @@ pub(super) struct SlowHardware {
     lost_at: Option<u64>,
     /// Until when an executor may lose its lease, because a failover has taken most of it.
     excused_until: u64,
+    /// When each executor has registered last.
+    registered_at: BTreeMap<u8, u64>,
     /// When no leader served for the last time.
     steady_since: u64,
     /// For each key lease: when its holder got the last answer, and its TTL, both in nanoseconds.
@@ -69,6 +71,7 @@ impl SlowHardware {
             leader: None,
             lost_at: None,
             excused_until: 0,
+            registered_at: BTreeMap::new(),
             steady_since: 0,
             renewed: BTreeMap::new(),
         })
@@ -154,12 +157,30 @@ impl World {
         });
     }
 
+    pub(super) fn note_registration(&mut self, executor: u8) {
+        if let Some(promise) = &mut self.slow_hardware {
+            promise.registered_at.insert(executor, self.time);
+        }
+    }
+
     /// An executor has lost its lease, and kills its tasks.
     pub(super) fn check_lease_kept(&mut self, executor: u8) {
         let Some(promise) = self.slow_hardware.as_ref().filter(|_| !self.settling) else { return };
-        self.ledger.check(Invariant::SlowButSteady, self.time <= promise.excused_until, || {
-            format!("executor {executor} loses its lease, although a leader could have renewed it")
-        });
+
+        // The first lease counts from when the registration was sent, so a slow commit has used up a part of it.
+        // If the leader is lost before the first renewal, a shorter failover is enough to end that lease.
+        let executors = &self.plan.executors;
+        let was_never_renewed =
+            promise.registered_at.get(&executor).zip(promise.lost_at).is_some_and(|(&registered, lost)| {
+                (registered..registered + executors.heartbeat_ms * MILLISECOND).contains(&lost)
+                    && self.time <= registered + executors.lease_ms[0] * MILLISECOND
+            });
+
+        self.ledger.check(
+            Invariant::SlowButSteady,
+            self.time <= promise.excused_until || was_never_renewed,
+            || format!("executor {executor} loses its lease, although a leader could have renewed it"),
+        );
         self.count("lease lost in a slow failover");
     }
 }

@@ -99,6 +99,12 @@ pub const HISTORIES_LEVEL: u32 = 11;
 /// reach.
 pub const AWAITED_RISE_LEVEL: u32 = 11;
 
+/// From this level on, the tasks of a scheduled job's earlier runs get their full grace period when a new run replaces them.
+pub const REPLACED_RUNS_LEVEL: u32 = 11;
+
+/// From this level on, a new `update.deadline` applies to the rolling update that is in progress.
+pub const UPDATED_DEADLINES_LEVEL: u32 = 11;
+
 /// The newest feature level that shipped programs know.
 pub const SHIPPED_LEVEL: u32 = 11;
 

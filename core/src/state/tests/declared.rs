@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::{
-    level::{JOBS_LEVEL, USERS_LEVEL},
+    level::{JOBS_LEVEL, REPLACED_RUNS_LEVEL, UPDATED_DEADLINES_LEVEL, USERS_LEVEL, V2_LEVEL},
     limits::{SEARCHED_PLACEMENTS, SWEPT_KEYS},
     offer,
 };
@@ -152,6 +152,31 @@ fn a_version_that_fits_nowhere_costs_one_task_until_its_deadline() {
 }
 
 #[test]
+fn a_new_deadline_applies_to_the_update_in_progress() {
+    const ELAPSED_MS: u64 = 300;
+
+    for level in [V2_LEVEL, UPDATED_DEADLINES_LEVEL] {
+        for deadline_ms in [DEADLINE_MS / 2, DEADLINE_MS, 3 * DEADLINE_MS] {
+            let (mut world, _) = World::serving();
+            world.internal(Command::SetLevel { level });
+            let mut two = service("two", 2);
+            world.declare("web", two.clone());
+            world.later(ELAPSED_MS);
+
+            two.tasks = 3;
+            two.options.as_mut().unwrap().update.as_mut().unwrap().deadline_ms = deadline_ms;
+            world.declare("web", two);
+
+            let in_force_ms = if level == V2_LEVEL { DEADLINE_MS } else { deadline_ms };
+            world.later(in_force_ms - ELAPSED_MS - 1);
+            assert_eq!(world.job("web").progress().version, 2, "level {level}, {deadline_ms} ms");
+            world.later(1);
+            assert_eq!(world.job("web").progress().version, 1, "level {level}, {deadline_ms} ms");
+        }
+    }
+}
+
+#[test]
 fn a_change_upon_a_change_takes_no_second_task_and_goes_back_to_what_has_worked() {
     let (mut world, executor) = World::serving();
     for command in ["two", "three"] {
@@ -206,6 +231,54 @@ fn a_schedule_waits_for_another_job_once() {
     world.client(Command::DeleteJob { id: id("migrate") });
     world.internal(Command::StartRuns { runs: world.state.due_runs(days_later) });
     assert_eq!(world.task_states("nightly.20231117-000000"), [TaskState::Assigned]);
+}
+
+/// A schedule whose runs have two tasks, fail at the first failure, and replace each other.
+fn replacing(stop_timeout_ms: u64) -> pb::JobSpecification {
+    let overlap = pb::Overlap::Replace.into();
+    let schedule = Some(pb::Schedule { cron: "@daily".into(), overlap, ..Default::default() });
+    pb::JobSpecification {
+        r#type: JobType::Batch.into(),
+        options: Some(pb::JobOptions { schedule, ..Default::default() }.into()),
+        retry: Some(pb::RetryPolicy { max_failures: 1, ..Default::default() }),
+        stop_timeout_ms,
+        ..service("one", 2)
+    }
+}
+
+#[test]
+fn a_run_that_is_replaced_keeps_its_grace_period() {
+    const FIRST_RUN: &str = "nightly.20231117-000000";
+    const STOP_TIMEOUT_MS: u64 = 60_000;
+
+    for level in [V2_LEVEL, REPLACED_RUNS_LEVEL] {
+        for has_failed in [false, true] {
+            let mut world = World::declaring();
+            world.internal(Command::SetLevel { level });
+            let executor = world.offering(2);
+            world.declare("nightly", replacing(STOP_TIMEOUT_MS));
+            world.internal(Command::StartRuns { runs: world.state.due_runs(1_700_200_000_000) });
+            (0..2).for_each(|number| _ = world.online(FIRST_RUN, number));
+            if has_failed {
+                world.exits(FIRST_RUN, 0, 1);
+            }
+
+            world.declare("nightly", replacing(1_000));
+            world.requested(pb::RunJobRequest {
+                request_id: Some(any_id()),
+                id: "nightly".into(),
+                parameters: vec![],
+            });
+            world.later(STOP_TIMEOUT_MS - 1);
+            world.internal(Command::ForceCancel {
+                jobs: world.state.overdue_cancels(ClusterTime(world.time)),
+            });
+
+            // An executor kills an attempt that it is no longer told about.
+            let is_stopping = world.stops(executor).contains(&1);
+            assert_eq!(is_stopping, level == REPLACED_RUNS_LEVEL, "level {level}, failed: {has_failed}");
+        }
+    }
 }
 
 #[test]

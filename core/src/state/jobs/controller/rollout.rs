@@ -6,7 +6,7 @@
 
 use super::{census, images, restart, stand_ins, system, trial};
 use crate::{
-    level::SAFEGUARDS_LEVEL,
+    level::{SAFEGUARDS_LEVEL, UPDATED_DEADLINES_LEVEL},
     state::jobs::{
         compat,
         facts::{Job, Specification, SpecificationRef, StopCause, Task},
@@ -26,8 +26,12 @@ pub(crate) fn begin(
     specification: Specification,
     event: String,
 ) {
-    let Some(old) = txn.tables().jobs.job(id).map(|job| job.progress().clone()) else { return };
-    let deadline_ms = txn.time.plus_ms(specification.options().update.unwrap_or_default().deadline_ms).0;
+    let Some(job) = txn.tables().jobs.job(id) else { return };
+    let old = job.progress().clone();
+    let old_limit_ms = job.options().update.unwrap_or_default().deadline_ms;
+    let limit_ms = specification.options().update.unwrap_or_default().deadline_ms;
+    let deadline_ms = txn.time.plus_ms(limit_ms).0;
+    let moves_deadline = txn.level() >= UPDATED_DEADLINES_LEVEL;
     let version = change.version;
     let mut numbers = Vec::from_iter(0..specification.own_tasks());
 
@@ -73,6 +77,9 @@ pub(crate) fn begin(
         }
         if old.trial().is_some() {
             progress.rollout = Some(compat::new_trial(version));
+        } else if moves_deadline && let Some(rollout) = &mut progress.rollout {
+            // The new limit counts from the update's last progress, as the old one did.
+            rollout.deadline_ms = rollout.deadline_ms.saturating_sub(old_limit_ms).saturating_add(limit_ms);
         }
     });
 }

@@ -2,6 +2,7 @@
 
 use super::family;
 use crate::{
+    level::REPLACED_RUNS_LEVEL,
     limits::{CANCEL_TIMEOUT_MS, OPEN_RUNS},
     refuse::{invalid, precondition},
     state::jobs::{
@@ -95,13 +96,25 @@ pub(crate) fn start(
     set_parameters(&mut specification, parameters)?;
     family::has_room(tables, &run, &specification)?;
 
-    let timeout_ms = CANCEL_TIMEOUT_MS.1.saturating_add(specification.stop_timeout_ms);
-    open.iter().for_each(|earlier| _ = job::begin_cancel(txn, earlier, timeout_ms));
     if overlap == Overlap::Replace {
-        reservations::kill_ending(txn, id, txn.time);
+        cancel_replaced(txn, id, &open, specification.stop_timeout_ms);
     }
     family::create(txn, &run, &specification, Some(id));
     Ok(run)
+}
+
+/// Cancels the open runs of a schedule. The tasks of runs that have already ended are stopping anyway.
+fn cancel_replaced(txn: &mut Txn<'_>, id: &JobId, open: &[JobId], new_stop_timeout_ms: u64) {
+    let keeps_grace = txn.level() >= REPLACED_RUNS_LEVEL;
+
+    for earlier in open {
+        let own = txn.tables().jobs.job(earlier).filter(|_| keeps_grace);
+        let stop_timeout_ms = own.map_or(new_stop_timeout_ms, |job| job.specification().stop_timeout_ms);
+        job::begin_cancel(txn, earlier, CANCEL_TIMEOUT_MS.1.saturating_add(stop_timeout_ms));
+    }
+    if !keeps_grace {
+        reservations::kill_ending(txn, id, txn.time);
+    }
 }
 
 /// Runs a batch job that has ended again, as a job of its own beside it. Returns that job's id.

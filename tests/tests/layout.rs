@@ -91,7 +91,11 @@ fn crates_depend_only_on_lower_ones() {
         ("quorate-etcd-files", &core),
         ("quorate-net", &net),
         ("quorate-scenario", &core),
-        ("quorate-sim", &[&core[..], &["quorate-client", "quorate-net", "quorate-scenario"]].concat()),
+        ("quorate-models", &core),
+        (
+            "quorate-sim",
+            &[&core[..], &["quorate-client", "quorate-models", "quorate-net", "quorate-scenario"]].concat(),
+        ),
         ("quorate-migration-sim", &["quorate-proto", "quorate-base", "quorate-migration"]),
         ("quorate-worker", &net),
         ("quorate", &[&net[..], &["quorate-worker", "quorate-scenario"]].concat()),
@@ -238,6 +242,21 @@ fn the_core_touches_no_clock_thread_file_or_hashed_map() {
 }
 
 #[test]
+fn the_models_see_the_replicated_state_only_through_its_status() {
+    let is_edge =
+        |path: &PathBuf| ["lib.rs", "status.rs", "tests.rs"].iter().any(|name| path.ends_with(name));
+    let models =
+        Vec::from_iter(sources(&root().join("sim/models/src")).into_iter().filter(|it| !is_edge(it)));
+    assert!(models.len() > 4, "the models are not found");
+
+    for path in models {
+        for inside in ["state::", "command::", "ClusterTime"] {
+            assert!(!code(&path).contains(inside), "{} uses {inside}", path.display());
+        }
+    }
+}
+
+#[test]
 fn no_bug_is_planted_in_the_sources() {
     for path in PURE_SOURCES
         .iter()
@@ -360,7 +379,7 @@ fn the_page_of_rules_names_each_of_them() {
         let [_, code, rule, holds, file, _, _] = cells[..] else { continue };
         let Ok(source) = fs::read_to_string(root().join("sim/src").join(file)) else { continue };
         assert!(
-            source.contains(&format!("Invariant::{rule}")),
+            ["Invariant", "Promise"].iter().any(|table| source.contains(&format!("{table}::{rule}"))),
             "docs/internals/invariants.md: {file} does not check {rule}"
         );
         assert!(holds.ends_with('.'), "docs/internals/invariants.md: {rule} has no sentence");

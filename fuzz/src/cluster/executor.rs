@@ -6,9 +6,13 @@ use prost::Message as _;
 use quorate_core::{
     agent::{Agent, AgentConfig, AgentInput, AgentOutput, ExecutorInput, ExecutorOutput, ProcessEvent},
     offer,
-    types::{AttemptId, CallKey, Incarnation, Now, RequestKey, TaskKey, Time},
+    types::{AttemptId, CallKey, ExecutorId, Incarnation, Now, RequestKey, TaskKey, Time},
 };
-use quorate_proto::{v1 as pb, v2};
+use quorate_models::{Observation, ProcessEvent as Observed, Scope};
+use quorate_proto::{
+    v1::{self as pb, client_reply::Body as Reply, client_request::Body as Request},
+    v2,
+};
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     time::Duration,
@@ -52,11 +56,19 @@ pub(crate) struct Executor {
     calls: BTreeMap<CallKey, (usize, u64, CallKey)>,
     last_call: u64,
     started: BTreeSet<(Incarnation, AttemptId)>,
+    /// Unanswered heartbeats: the sender's registration, and when each was sent.
+    heartbeats: BTreeMap<RequestKey, (ExecutorId, Time)>,
+    /// What the models have not been shown yet.
+    pub(super) observed: Vec<Observation>,
 }
 
 /// Whether an executor knows `quorate.v2`. The second one runs the program of version 0.3.0.
 const fn is_new(index: usize) -> bool {
     index == 0
+}
+
+pub(super) fn name_of(index: usize) -> String {
+    format!("e{index}")
 }
 
 fn agent_of(index: usize, run: u64, now: Now) -> Agent {
@@ -69,7 +81,7 @@ fn agent_of(index: usize, run: u64, now: Now) -> Agent {
 
     let config = AgentConfig {
         cluster: CLUSTER,
-        name: format!("e{index}"),
+        name: name_of(index),
         address: address_of(index),
         slots: 2,
         labels,
@@ -93,6 +105,24 @@ impl Executor {
             calls: BTreeMap::new(),
             last_call: 0,
             started: BTreeSet::new(),
+            heartbeats: BTreeMap::new(),
+            observed: Vec::new(),
+        }
+    }
+
+    fn observe(&mut self, attempt: &AttemptId, event: Observed) {
+        self.observed.push(Observation::Process {
+            machine: self.index as u8,
+            attempt: attempt.clone(),
+            event,
+        });
+    }
+
+    /// Records what a process has done. If its agent still runs, the agent hears of it later.
+    fn report(&mut self, (run, attempt): &(u64, AttemptId), event: ProcessEvent) {
+        self.observe(attempt, (&event).into());
+        if *run == self.run && self.agent.is_some() {
+            self.unheard.push_back((attempt.clone(), event));
         }
     }
 
@@ -129,6 +159,7 @@ impl Executor {
         }
         self.unheard.clear();
         self.asked.clear();
+        self.heartbeats.clear();
         self.calls.clear();
     }
 
@@ -141,20 +172,20 @@ impl Executor {
     }
 
     fn end(&mut self, key: &(u64, AttemptId), event: ProcessEvent) {
-        if self.processes.remove(key).is_some() && key.0 == self.run && self.agent.is_some() {
-            self.unheard.push_back((key.1.clone(), event));
+        if self.processes.remove(key).is_some() {
+            self.report(key, event);
         }
     }
 
     /// A process behaves normally: it starts, and ends when it is asked to.
     fn go_on(&mut self) -> bool {
         let run = self.run;
-        for ((of, attempt), process) in &mut self.processes {
-            if *of == run && !process.started {
-                process.started = true;
-                self.unheard.push_back((attempt.clone(), ProcessEvent::Started));
-                return true;
-            }
+        let starting = self.processes.iter_mut().find(|((of, _), process)| *of == run && !process.started);
+        if let Some((key, process)) = starting {
+            process.started = true;
+            let key = key.clone();
+            self.report(&key, ProcessEvent::Started);
+            return true;
         }
         let ending = self.processes.iter().find(|((of, _), process)| *of == run && process.asked_to_end);
         let Some(key) = ending.map(|(key, _)| key.clone()) else { return false };
@@ -208,6 +239,15 @@ impl World {
     fn executor_asks(&mut self, index: usize, key: RequestKey, request: AnyRequest, timeout: Duration) {
         let executor = &mut self.executors[index];
         executor.asked.insert(key, self.now.time + timeout);
+
+        let heartbeat = match &request {
+            AnyRequest::V1(request) if let Some(Request::Heartbeat(beat)) = &request.body => Some(beat),
+            AnyRequest::V2(request) if let Some(v2::request::Body::Heartbeat(beat)) = &request.body => {
+                beat.released.as_ref()
+            }
+            _ => None,
+        };
+        executor.heartbeats.extend(heartbeat.map(|beat| (key, (ExecutorId(beat.executor), self.now.time))));
         self.events.push_back(Event::Ask { executor: index, run: executor.run, key, request });
     }
 
@@ -228,11 +268,13 @@ impl World {
                 self.start_attempt(index, attempt, &specification, deadline);
             }
             AgentOutput::Terminate { attempt } => {
+                executor.observe(&attempt, Observed::Terminated);
                 if let Some(process) = executor.processes.get_mut(&(run, attempt)) {
                     process.asked_to_end = true;
                 }
             }
             AgentOutput::Kill { attempt } => {
+                executor.observe(&attempt, Observed::Killed);
                 let by = now + master::lease_times().kill;
                 if let Some(process) = executor.processes.get_mut(&(run, attempt)) {
                     process.killed.get_or_insert(by);
@@ -256,7 +298,7 @@ impl World {
             }
             AgentOutput::Check { attempt } => {
                 if executor.processes.contains_key(&(run, attempt.clone())) {
-                    executor.unheard.push_back((attempt, ProcessEvent::Checked { failure: None }));
+                    executor.report(&(run, attempt), ProcessEvent::Checked { failure: None });
                 }
             }
             AgentOutput::Trace(_) => {}
@@ -292,6 +334,7 @@ impl World {
         }
         let executor = &mut self.executors[index];
         let process = Process { serial, guard: deadline, killed: None, started: false, asked_to_end: false };
+        executor.observe(&attempt, Observed::Launched);
         executor.processes.insert((executor.run, attempt), process);
     }
 
@@ -316,6 +359,13 @@ impl World {
             return;
         }
         self.executors[index].asked.remove(&key);
+
+        if let Some((executor, sent)) = self.executors[index].heartbeats.remove(&key) {
+            let body = reply.as_ref().and_then(|reply| reply.released.as_ref()?.body.as_ref());
+            let is_acknowledged = matches!(body, Some(Reply::Heartbeat(_)));
+            let heartbeat = Observation::Heartbeat { machine: index as u8, executor, sent, is_acknowledged };
+            self.executors[index].observed.push(heartbeat);
+        }
 
         if is_new(index) {
             self.step_executor(index, ExecutorInput::Reply { key, reply });
@@ -367,9 +417,8 @@ impl World {
         let chosen = choices.pick(executor.processes.len());
         let Some((key, process)) = executor.processes.iter_mut().nth(chosen) else { return };
         let (key, was_started) = (key.clone(), std::mem::replace(&mut process.started, true));
-        let own = key.0 == executor.run;
-        if !was_started && own && kind != 2 {
-            executor.unheard.push_back((key.1.clone(), ProcessEvent::Started));
+        if !was_started && kind != 2 {
+            executor.report(&key, ProcessEvent::Started);
         }
         match kind {
             1 => {}
@@ -382,6 +431,14 @@ impl World {
 
     pub(crate) fn restart_executor(&mut self, choices: &mut Choices<'_>) {
         let (index, kind) = (choices.pick(self.executors.len()), choices.pick(4));
+        // A shutdown lasts until the agent has stopped all its processes, which the bytes may delay.
+        let (from, until) = (self.now.time, if kind == 0 { Time::FAR } else { self.now.time });
+        self.executors[index].observed.push(Observation::Fault {
+            scope: Scope::Executor(index as u8),
+            from,
+            until,
+        });
+
         if kind == 0 {
             return self.step_executor(index, AgentInput::Shutdown);
         }

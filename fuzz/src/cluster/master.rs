@@ -169,6 +169,7 @@ impl World {
             let disks: Vec<_> = self.masters.iter().map(|master| &master.disk).collect();
             self.oracle.observe(id_of(index), node, &disks, &self.masters[index].disk);
         }
+        self.show_models();
         while let Some(output) = self.masters[index].node.as_mut().and_then(Node::next_output) {
             self.carry_out(index, output);
         }

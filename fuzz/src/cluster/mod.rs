@@ -1,12 +1,13 @@
 //! A small cluster, driven by bytes: three masters, one or two executors, their disks, the network and the clients.
 //!
 //! Each byte chooses what happens next: a message arrives, is lost or repeated, a write finishes, time passes, a client asks, a
-//! process ends, a machine crashes. After each step, the [`oracle`] checks the rules.
+//! process ends, a machine crashes. After each step, the [`oracle`] and the [`models`] check the rules.
 
 mod disk;
 mod event;
 mod executor;
 mod master;
+mod models;
 mod oracle;
 mod request;
 mod time;
@@ -16,6 +17,7 @@ use disk::Disk;
 use event::{Asker, Event};
 use executor::Executor;
 use master::Master;
+use models::Observer;
 use oracle::Oracle;
 use prost::Message as _;
 use quorate_core::{
@@ -77,6 +79,7 @@ pub(crate) struct World {
     /// Who waits for the answer to a request, by master and key.
     askers: BTreeMap<(usize, RequestKey), Asker>,
     oracle: Oracle,
+    observer: Observer,
     /// A source of unique numbers: seeds, keys.
     serial: u64,
 }
@@ -98,6 +101,7 @@ pub(crate) fn run(bytes: &[u8]) -> World {
     if mode & mode::HEAL != 0 && !world.hostile && !world.oracle.members_change {
         world.heal();
     }
+    world.show_models();
     world.check_states();
     world
 }
@@ -154,6 +158,7 @@ impl World {
             clients: Clients::default(),
             askers: BTreeMap::new(),
             oracle: Oracle::default(),
+            observer: Observer::new(executors),
             serial: 0,
         };
         for master in 0..MASTERS {

@@ -12,6 +12,7 @@ enum Owner {
 impl World {
     /// Time passes. Nothing is stepped, but processes whose time is over die.
     pub(crate) fn advance(&mut self, to: Time) {
+        self.show_models();
         let milliseconds = to.since(self.now.time).as_millis();
         self.now.time = self.now.time.max(to);
         self.now.wall_ms += u64::try_from(milliseconds).unwrap_or(0);

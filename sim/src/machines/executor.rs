@@ -110,6 +110,8 @@ pub struct Executor {
     pub unforgotten: BTreeSet<AttemptId>,
     /// Its id from the last registration.
     pub id: Option<ExecutorId>,
+    /// The true time at which each unanswered heartbeat was sent.
+    pub(crate) heartbeats_sent: BTreeMap<RequestKey, Time>,
     /// The grace of each process, by its serial number.
     pub(crate) graces: BTreeMap<u64, Grace>,
     /// Whether its program knows `quorate.v2`. Otherwise it is that of version 0.3.0 or older.
@@ -151,6 +153,7 @@ impl Executor {
             woke: false,
             unforgotten: BTreeSet::new(),
             id: None,
+            heartbeats_sent: BTreeMap::new(),
             graces: BTreeMap::new(),
             reads_tails: false,
             spoilers: 0,
@@ -166,7 +169,7 @@ impl Executor {
         AgentConfig {
             // No fixed cluster, because another one may take over the state of the present one.
             cluster: ClusterId(0),
-            name: format!("executor-{}", self.place),
+            name: name(self.place.into()),
             address: address(self.place),
             slots: plan.slots,
             labels: if plan.offers { labels(self.place) } else { Vec::new() },
@@ -254,6 +257,11 @@ impl Executor {
             runs.join(", ")
         )
     }
+}
+
+/// The name of the executor with this number.
+pub(crate) fn name(place: usize) -> String {
+    format!("executor-{place}")
 }
 
 /// The address of the executor with this number.

@@ -29,6 +29,7 @@ pub mod linearizability;
 mod listings;
 pub mod log;
 mod members;
+pub(crate) mod models;
 pub mod pages;
 pub mod processes;
 pub mod promises;

@@ -20,6 +20,7 @@ use quorate_core::{
     trace::TraceEvent,
     types::{AttemptId, Index, LeaseId, SessionId, Term},
 };
+use quorate_models::Models;
 use quorate_proto::{
     message,
     v1::{self as pb, client_reply::Body},
@@ -107,6 +108,8 @@ pub struct Reference {
     /// The rules of etcd's API.
     pub etcd: Keys,
     pub(super) rights: Rights,
+    /// The black-box models. A recovered cluster has none, because it has lost a part of its history.
+    pub(super) models: Option<Box<Models>>,
     segments: Segments,
     members: Roster,
     /// Proposals of the newest leader in a row that changed nothing, by what they are for.
@@ -143,6 +146,7 @@ impl Default for Reference {
             feeds: Feeds::default(),
             etcd: Keys::default(),
             rights: Rights::default(),
+            models: None,
             segments: Segments::default(),
             members: Roster::default(),
             idle: BTreeMap::new(),
@@ -296,7 +300,8 @@ impl Reference {
         }
 
         if !self.admitted(ledger, proposal, &applied.reply) {
-            return self.jobs.check_entry(ledger, &self.state, entry.position(), proposal, &applied, false);
+            self.jobs.check_entry(ledger, &self.state, entry.position(), proposal, &applied, false);
+            return self.observe_commit(ledger, command, &applied);
         }
         self.session(ledger, entry.index, proposal, &applied);
         let anew = self.is_asked_anew(proposal, &applied.reply) && !is_denial(&applied.reply);
@@ -326,6 +331,7 @@ impl Reference {
         }
         self.declared.check_entry(ledger, &self.state, proposal, &applied, first);
         self.sources.check_entry(ledger, &self.state, command, &applied, first);
+        self.observe_commit(ledger, command, &applied);
         self.news.extend(applied.events.into_iter().filter_map(|event| event.try_into().ok()));
     }
 

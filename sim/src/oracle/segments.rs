@@ -17,16 +17,11 @@ pub(super) struct Segments {
     records: BTreeMap<u64, pb::Segment>,
     /// The most rows that a writer has reported for each, before it was flushed.
     reported: BTreeMap<u64, u64>,
-    /// For each segment, the timestamp at which its last reservation expires.
-    reserved_until: BTreeMap<u64, u64>,
-    /// For each collection and channel, the highest timestamp that a writer has read up to.
-    read_below: BTreeMap<(u64, u32), u64>,
 }
 
 impl Segments {
     /// A new cluster takes over, and seals all.
     pub(super) fn inherit(&mut self) {
-        self.reserved_until.clear();
         self.records
             .values_mut()
             .for_each(|segment| segment.set_state(segment.state().max(SegmentState::Sealed)));
@@ -65,20 +60,16 @@ impl Segments {
             (LogCommand::Catalog { request, .. }, Some(answer)) => match (&request.body, answer) {
                 (Some(Ask::ReportRows(report)), Body::ReportRows(_)) => {
                     self.count(ledger, state, report.collection, &report.segments);
-                    self.note_read((report.collection, report.channel), report.read_below);
                 }
                 (Some(Ask::AssignSegments(ask)), Body::AssignSegments(reply)) => {
                     check_rooms(ledger, state, ask, reply);
-                    self.note_reservations(reply);
                 }
                 _ => {}
             },
             (LogCommand::CatalogV2 { request, .. }, Some(Body::ReportRows(_)))
                 if let Some(AskV2::ReportChannel(report)) = &request.body =>
             {
-                let ownership = report.ownership.unwrap_or_default();
-                self.count(ledger, state, ownership.collection, &report.segments);
-                self.note_read((ownership.collection, ownership.channel), report.tick);
+                self.count(ledger, state, report.ownership.unwrap_or_default().collection, &report.segments);
             }
             _ => {}
         }
@@ -87,7 +78,6 @@ impl Segments {
             let RecordId::Segment(id) = key else { continue };
             let old = self.records.remove(&id.0);
             let Some(new) = record::<pb::Segment>(state, key) else {
-                self.reserved_until.remove(&id.0);
                 let rows = self.reported.remove(&id.0).unwrap_or(0);
                 let may_go = rows == 0
                     || is_ended_by(command, id.0)
@@ -102,38 +92,8 @@ impl Segments {
                 old.as_ref().is_none_or(|old| old.state() <= new.state()),
                 || format!("entry {} makes {new:?} of {old:?}", state.index()),
             );
-            self.check_reservations_expired(ledger, &new);
             self.records.insert(id.0, new);
         }
-    }
-
-    fn note_reservations(&mut self, reply: &pb::AssignSegmentsReply) {
-        for room in reply.assignments.iter().flat_map(|it| &it.rooms) {
-            let until = self.reserved_until.entry(room.segment).or_default();
-            *until = reply.expires.max(*until);
-        }
-    }
-
-    fn note_read(&mut self, channel: (u64, u32), read_below: u64) {
-        let highest = self.read_below.entry(channel).or_default();
-        *highest = read_below.max(*highest);
-    }
-
-    /// A proxy may use a reservation until it expires, whether or not the proxies of this run do.
-    fn check_reservations_expired(&mut self, ledger: &mut Ledger, segment: &pb::Segment) {
-        if segment.state() < SegmentState::Flushing {
-            return;
-        }
-        let Some(until) = self.reserved_until.remove(&segment.id) else { return };
-
-        let read_below = self.read_below.get(&(segment.collection, segment.channel)).copied().unwrap_or(0);
-        ledger.check(Invariant::SegmentClosed, until <= read_below, || {
-            format!(
-                "segment {} is {:?} with a reservation until {until}, but its writer has read only below {read_below}",
-                segment.id,
-                segment.state()
-            )
-        });
     }
 
     /// Checks that the unflushed segments of an accepted report have the rows that it names.

@@ -19,7 +19,7 @@ use quorate_core::{
     contract::{Config, MemberAddress, Recovered},
     point::FaultPoint,
     random::Rng,
-    types::{NodeId, StorageId},
+    types::{NodeId, StorageId, Term},
 };
 use quorate_net::{
     LogWriter as _, NodeHandle, NodeParts, RunningNode, ScrubOptions, ServerError,
@@ -529,6 +529,7 @@ impl Simulation {
             }
             let run = world.masters[place].run;
             let luck = world.draw(Purpose::Survivors, &[place as u64, run, 1]);
+            world.observe_role(place, Term(0), false);
             let master = &mut world.masters[place];
             master.up = false;
             master.dying = true;

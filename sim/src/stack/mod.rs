@@ -299,7 +299,7 @@ impl Simulation {
             _ => None,
         });
 
-        let world = World {
+        let mut world = World {
             steps: steps.collect(),
             ledger: Ledger::default(),
             commits: Commits::new(
@@ -350,6 +350,7 @@ impl Simulation {
             actions,
             has_value_files,
         };
+        world.commits.reference.start_models(&world.plan, &world.actions, executors::FOR_MODELS);
         Self { start: Instant::now(), world: Arc::new(Mutex::new(world)) }
     }
 

@@ -1,7 +1,8 @@
 //! Requests the status of each master regularly.
 
-use super::Simulation;
+use super::{Simulation, World};
 use quorate_core::types::{Index, Term};
+use quorate_models::Observation;
 use quorate_net::rt::{Duration, timeout};
 use quorate_proto::v1::{self as pb, client_reply::Body, client_request::Body as Ask};
 
@@ -36,6 +37,9 @@ impl Simulation {
             return;
         }
         world.commits.status(&mut world.ledger, place, &status);
+        world.observe_role(place, Term(status.term), status.role() == pb::Role::Leader);
+        world.commits.reference.check_deadlines(&mut world.ledger);
+
         let before = world.masters[place].status.as_ref().map(|(_, status)| status.clone());
         if let Some(before) = &before {
             world.commits.grows(&mut world.ledger, place, before, &status);
@@ -58,5 +62,13 @@ impl Simulation {
         }
         world.masters[place].status = Some((asked, status));
         world.damage_is_mended(place);
+    }
+}
+
+impl World {
+    /// Shows the models whether a master leads.
+    pub(super) fn observe_role(&mut self, place: usize, term: Term, is_leader: bool) {
+        let status = Observation::Master { master: place as u8, term, is_leader };
+        self.commits.reference.observe(&mut self.ledger, status);
     }
 }

@@ -19,6 +19,7 @@ use quorate_core::{
     agent::{Agent, AgentInput, AgentOutput, ExecutorInput, ExecutorOutput},
     types::{AttemptId, CallKey, ExecutorId, Index, LeaseId, RequestKey, Time},
 };
+use quorate_models::Observation;
 use quorate_proto::{
     v1::{self as pb, client_reply::Body, client_request::Body as Ask},
     v2,
@@ -320,6 +321,7 @@ impl World {
             _ => MessageKind::Other,
         };
         if kind == MessageKind::AgentHeartbeat {
+            self.executors[at].heartbeats_sent.insert(key, Time(self.time));
             let waited = self.executors[at].beats(sent);
             let most = self.plan.executors.heartbeat_ms + LATE_MS;
             self.ledger.check(Invariant::BeatsOn, waited <= Duration::from_millis(most), || {
@@ -402,6 +404,14 @@ impl World {
         }
         if let Some(reply) = reply {
             executor.learn(&asked, reply);
+        }
+        if let Some(Ask::Heartbeat(beat)) = &asked.request.body {
+            let sent = self.executors[at].heartbeats_sent.remove(&key).unwrap_or_default();
+            // An agent that stands still may never read the answer.
+            let is_acknowledged = self.executors[at].pauses == 0
+                && reply.is_some_and(|reply| matches!(reply.body, Some(Body::Heartbeat(_))));
+            let executor = ExecutorId(beat.executor);
+            self.observe(Observation::Heartbeat { machine: place, executor, sent, is_acknowledged });
         }
         self.mark(25, place, key.0, &[u8::from(reply.is_some())]);
         if let (Some(oracles), Some(answer)) = (&mut self.oracles, &answer) {

@@ -55,7 +55,10 @@ impl World {
                 self.availability.passed_check(&process.attempt, place);
             }
         }
-        self.tell_process(place, serial, ProcessEvent::Checked { failure });
+
+        let result = ProcessEvent::Checked { failure };
+        self.observe_process(place, serial, (&result).into());
+        self.tell_process(place, serial, result);
     }
 
     pub(super) fn healthy_first(&mut self, at: usize) {

@@ -184,6 +184,7 @@ impl World {
         if power && self.masters[at].disk.lie.take().is_some() {
             self.masters[at].disk.begin_lie();
         }
+        self.observe_role(at);
         self.mark(3, place, survivors as u64, &[parts as u8]);
         self.line(Endpoint::Master(place), if power { "power" } else { "crash" }, || {
             format!("{survivors} of {writes} waiting writes are on the disk, and {parts} parts of the next")

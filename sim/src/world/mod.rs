@@ -51,9 +51,14 @@ use crate::{
         endpoint::{Actor, Endpoint},
         event::{Events, WorldEvent},
     },
-    machines::{executor::Executor, master::Master, network::Network, tapes::Tapes},
+    machines::{
+        executor::{self, Executor},
+        master::Master,
+        network::Network,
+        tapes::Tapes,
+    },
     metrics::{latency::Latency, marks::SimCounts, meter::Cost, situation::Situation},
-    oracle::{Invariant, Ledger, Oracles, Register, availability::Availability, log},
+    oracle::{Invariant, Ledger, Oracles, Register, availability::Availability, log, models::Executors},
     plan::{Action, CorePlan, Damageable, Plan, RunPlan, Settings},
     record::{
         Shared,
@@ -67,6 +72,7 @@ use quorate_core::{
     raft::membership::Membership,
     types::{AttemptId, Index, NodeId, Term},
 };
+use quorate_models::Observation;
 use siphasher::sip::SipHasher13;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -190,6 +196,15 @@ impl World {
             executor.reads_tails = executor.place < settings.new_executors;
         }
 
+        let mut oracles = oracles.then(|| Box::new(Oracles::of(&plan)));
+        if let Some(oracles) = &mut oracles {
+            oracles.reference.start_models(
+                &plan,
+                &actions,
+                Executors { name: executor::name, preparation_ms: 0 },
+            );
+        }
+
         let rows = SharedRows::default();
         rows.migration().new_workers = settings.new_workers;
         let clients = plan
@@ -209,10 +224,10 @@ impl World {
             rows,
             store: Store::new(plan.seed),
             availability: Availability::default(),
-            slow_hardware: slow_hardware::SlowHardware::of(&plan, &actions).filter(|_| oracles),
+            slow_hardware: slow_hardware::SlowHardware::of(&plan, &actions).filter(|_| oracles.is_some()),
             sync_begins: vec![0; plan.masters.clocks.len()],
             unleased: BTreeSet::new(),
-            oracles: oracles.then(|| Box::new(Oracles::of(&plan))),
+            oracles,
             ledger: Ledger::default(),
             chain: SipHasher13::new(),
             visible_hash: 0,
@@ -329,6 +344,9 @@ impl World {
             match event {
                 WorldEvent::Released(event) => self.handle(event),
                 WorldEvent::Step { master, run, input } => self.slow_step(master, run, *input),
+            }
+            if let Some(oracles) = &mut self.oracles {
+                oracles.reference.check_deadlines(&mut self.ledger);
             }
             if let Some(recorder) = &self.recorder {
                 recorder.borrow_mut().look(time, &self.masters, &self.executors, &self.clients);
@@ -458,6 +476,13 @@ impl World {
             hasher.write(format!("{machine:?}").as_bytes());
             hasher.write(&what());
             self.visible_hash = self.visible_hash.wrapping_add(hasher.finish());
+        }
+    }
+
+    /// Shows the black-box models something that has really happened.
+    fn observe(&mut self, observation: Observation) {
+        if let Some(oracles) = &mut self.oracles {
+            oracles.reference.observe(&mut self.ledger, observation);
         }
     }
 

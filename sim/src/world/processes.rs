@@ -21,6 +21,7 @@ use quorate_core::{
     agent::{Agent, AgentInput, ProcessEvent},
     types::{AttemptId, Index, Time},
 };
+use quorate_models::ProcessEvent as Observed;
 use quorate_proto::{v1 as pb, v2};
 use std::time::Duration;
 
@@ -108,6 +109,15 @@ impl World {
         if let Some(guard) = guard {
             self.queue.push(guard, Event::Guard { executor: place, serial });
         }
+        self.observe_process(place, serial, Observed::Launched);
+    }
+
+    /// Shows the models what happens to a process, if it exists.
+    pub(super) fn observe_process(&mut self, place: u8, serial: u64, event: Observed) {
+        let process = self.executors[usize::from(place)].processes.get(&serial);
+        if let Some((process, oracles)) = process.zip(self.oracles.as_mut()) {
+            oracles.reference.observe_process(&mut self.ledger, place, &process.attempt, event);
+        }
     }
 
     pub(super) fn extend(&mut self, at: usize, deadline: Time) {
@@ -166,6 +176,7 @@ impl World {
                 oracles.reference.jobs.safeguarded_since,
             );
         }
+        self.observe_process(place, serial, Observed::Started);
         self.bind_ports(place, serial);
         let event = ProcessEvent::Ended { end, code, message };
         self.queue.push(ends, Event::ProcessEnd { executor: place, serial, event });
@@ -175,9 +186,10 @@ impl World {
 
     fn not_started(&mut self, place: u8, serial: u64, event: fn(String) -> ProcessEvent, message: String) {
         let at = usize::from(place);
+        let event = event(message);
+        self.observe_process(place, serial, (&event).into());
         let Some(process) = self.executors[at].processes.remove(&serial) else { return };
         self.executors[at].graces.remove(&serial);
-        let event = event(message);
         let unable = matches!(event, ProcessEvent::Unable { .. });
         self.marks.hit(if unable { SimMark::ProcessUnable } else { SimMark::ProcessUnstartable });
         self.mark(31, place, serial, &[]);
@@ -200,6 +212,7 @@ impl World {
 
     pub(super) fn process_end(&mut self, place: u8, serial: u64, event: ProcessEvent) {
         let at = usize::from(place);
+        self.observe_process(place, serial, (&event).into());
         let Some(process) = self.executors[at].processes.remove(&serial) else { return };
         self.executors[at].graces.remove(&serial);
         self.mark(29, place, serial, &[]);
@@ -224,6 +237,7 @@ impl World {
     }
 
     pub(super) fn terminate(&mut self, place: u8, serial: u64) {
+        self.observe_process(place, serial, Observed::Terminated);
         let executor = &mut self.executors[usize::from(place)];
         let slow = executor.drains.iter().map(|(_, by_ms)| *by_ms).max();
         let Some(process) = executor.processes.get_mut(&serial) else { return };
@@ -246,6 +260,7 @@ impl World {
 
     /// Kills everything below a guard. This takes some time, but no more than allowed.
     pub(super) fn kill(&mut self, place: u8, serial: u64, signal: i32) {
+        self.observe_process(place, serial, Observed::Killed);
         let executor = &mut self.executors[usize::from(place)];
         let slow = !executor.drains.is_empty();
         let Some(process) = executor.processes.get_mut(&serial).filter(|process| !process.killed) else {

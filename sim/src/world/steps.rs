@@ -13,7 +13,13 @@ use crate::{
     metrics::marks::SimMark,
     oracle::{Invariant, disk_space},
 };
-use quorate_core::{Input, Node, NodeInput, limits::TURN_INPUTS, raft::Role, types::Time};
+use quorate_core::{
+    Input, Node, NodeInput,
+    limits::TURN_INPUTS,
+    raft::Role,
+    types::{Term, Time},
+};
+use quorate_models::Observation;
 use quorate_proto::v1 as pb;
 use std::borrow::Cow;
 
@@ -264,11 +270,23 @@ impl World {
         }
     }
 
+    /// Shows the models whether a master leads, and what it has proposed. A master that has stopped does not lead.
+    pub(super) fn observe_role(&mut self, at: usize) {
+        let raft = self.masters[at].node.as_ref().map(Node::raft);
+        let (term, is_leader) =
+            raft.map_or((Term(0), false), |raft| (raft.term(), raft.role() == Role::Leader));
+        if let Some(up_to) = raft.filter(|_| is_leader).map(|raft| raft.last_index()) {
+            self.observe(Observation::Proposed { up_to });
+        }
+        self.observe(Observation::Master { master: at as u8, term, is_leader });
+    }
+
     /// Takes the outputs of a node, and checks the rules.
     pub(super) fn stepped(&mut self, at: usize) {
         self.ledger.step += 1;
         self.follow_members(at);
         self.follow_level(at);
+        self.observe_role(at);
         // Taken out of the master, because a node that stops ends its run while its outputs are handled.
         let mut tape = self.masters[at].tape.take();
         while let Some(output) = self.masters[at].node.as_mut().and_then(Node::next_output) {

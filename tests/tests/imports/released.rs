@@ -27,6 +27,7 @@ const CRATES: [&str; 16] = [
     "fuzz",
     "sim",
     "sim/migration",
+    "sim/models",
     "sim/scenario",
 ];
 

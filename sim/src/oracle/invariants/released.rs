@@ -122,7 +122,26 @@ impl Invariant {
             Self::CertificateChecked | Self::CertificateTaken => Rule::LoginTrue,
             Self::NothingLost => Rule::LockedWork,
             Self::HangPassed => Rule::LockPasses,
-            Self::ReadHangPassed | Self::SlowButSteady => Rule::Liveness,
+            Self::ReadHangPassed
+            | Self::SlowButSteady
+            | Self::LeaderKept
+            | Self::LeaderElected
+            | Self::LeaseRenewed => Rule::Liveness,
+            Self::ExpiryJustified => Rule::DeathLast,
+            Self::ExpiryPrompt
+            | Self::StatusPrompt
+            | Self::OutcomePrompt
+            | Self::ReplicaPlaced
+            | Self::ChannelOwned => Rule::DoneInTime,
+            Self::StopJustified => Rule::DrainKind,
+            Self::StopPrompt => Rule::StopObeyed,
+            Self::MoveJustified => Rule::TaskEdges,
+            Self::StartPrompt => Rule::PlacedSoon,
+            Self::OutcomeJustified => Rule::JobForward,
+            Self::RollbackJustified => Rule::GoesBack,
+            Self::RolloutPrompt => Rule::RollsOn,
+            Self::SealJustified => Rule::SegmentOrder,
+            Self::ReplicaKept | Self::ChannelKept => Rule::RowsKept,
             Self::DirectoryHealed | Self::PromisesRebuilt | Self::ValuesPurged => Rule::DamageFound,
             Self::OldFenced => Rule::NoVoteWiped,
             other => Rule::narrow(other).unwrap_or(Rule::Contract),

@@ -318,6 +318,27 @@ invariants! {
     WorkerObeys = "DL3 a worker runs what it was last told, and what has failed after its pause",
     StageFollows = "DL3 a stage changes as it was asked or reported, and not otherwise",
 
+    // The black-box models. They also check some of the invariants above.
+    LeaderKept = "M1 a leader is replaced only for a cause",
+    LeaderElected = "M1 a healthy quorum soon has a leader",
+    LeaseRenewed = "M2 a healthy executor keeps its lease",
+    ExpiryJustified = "M2 an executor is declared lost only after its lease and the grace period",
+    ExpiryPrompt = "M2 a silent executor is declared lost in time",
+    StopJustified = "M3 a process is stopped only for a cause",
+    StopPrompt = "M3 a process that must stop is stopped in time",
+    StatusPrompt = "M3 the status of a task follows its process in time",
+    MoveJustified = "M3 a task leaves a healthy executor only for a cause",
+    StartPrompt = "M3 a task that can start is started in time",
+    OutcomeJustified = "M3 a job ends or is deleted only for a cause",
+    OutcomePrompt = "M3 a job ends and is deleted in time",
+    RollbackJustified = "M3 an update fails or succeeds only for a cause",
+    RolloutPrompt = "M3 an update makes progress or fails in time",
+    SealJustified = "M4 a segment is sealed when it is full, and otherwise only for a cause",
+    ReplicaKept = "M4 a replica is released only for a cause",
+    ReplicaPlaced = "M4 a segment gets its replicas in time",
+    ChannelKept = "M4 a channel changes its writer only for a cause",
+    ChannelOwned = "M4 a channel gets a writer in time",
+
     // The contract between the core and its driver.
     Answered = "D4 a request is answered within its time",
     Tables = "D1 rebuild(records) == tables",

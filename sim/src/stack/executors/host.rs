@@ -1,6 +1,6 @@
 //! What the real runtime of an executor gets from the simulator: its machine, and a link to the masters that is watched.
 
-use super::{job_type, output::Writer};
+use super::{SLOW_PREPARATION_MS, job_type, output::Writer};
 use crate::{
     common::{
         random::{Purpose, within},
@@ -13,8 +13,9 @@ use crate::{
 use futures::{FutureExt as _, future::BoxFuture};
 use quorate_core::{
     agent::ProcessEvent,
-    types::{AttemptId, Now, Time},
+    types::{AttemptId, ExecutorId, Now, Time},
 };
+use quorate_models::Observation;
 use quorate_net::{
     Client,
     agent::{
@@ -25,7 +26,7 @@ use quorate_net::{
     rt::{Duration, Tasks, lock, mpsc, spawn},
 };
 use quorate_proto::{
-    v1::{self as pb, client_reply::Body},
+    v1::{self as pb, client_reply::Body, client_request::Body as Ask},
     v2,
 };
 use std::{collections::BTreeMap, sync::Mutex};
@@ -64,7 +65,9 @@ impl Machine for Host {
 
     async fn prepare(&self, attempt: &Attempt) -> Result<(), ProcessEvent> {
         let luck = self.simulation.world().draw(Purpose::Process, &[attempt.id.epoch.0]);
-        self.simulation.wait_ms(if luck.is_multiple_of(16) { within(luck / 16, 50, 600) } else { 1 }).await;
+        self.simulation
+            .wait_ms(if luck.is_multiple_of(16) { within(luck / 16, 50, SLOW_PREPARATION_MS) } else { 1 })
+            .await;
         Ok(())
     }
 
@@ -201,6 +204,16 @@ impl WatchedLink {
         if let Some(reply) = reply {
             world.learn(self.place, request, sent, reply);
             world.history.executor(&mut world.ledger, &world.commits, request, reply);
+        }
+
+        if let Some(Ask::Heartbeat(beat)) = &request.body {
+            let heartbeat = Observation::Heartbeat {
+                machine: self.place as u8,
+                executor: ExecutorId(beat.executor),
+                sent: Time(sent),
+                is_acknowledged: reply.is_some_and(|reply| matches!(reply.body, Some(Body::Heartbeat(_)))),
+            };
+            world.commits.reference.observe(&mut world.ledger, heartbeat);
         }
 
         let told = match reply.map(|reply| &reply.body) {

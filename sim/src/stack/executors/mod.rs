@@ -13,7 +13,7 @@ use super::{Simulation, World, etcd::logins::usual_login};
 use crate::{
     common::random::{Purpose, draw},
     machines::{clock::Clock, executor::labels},
-    oracle::Invariant,
+    oracle::{Invariant, models::Executors},
     plan::{ExecutorsPlan, Plan, founders::CLUSTER},
 };
 use files::MemoryFiles;
@@ -37,6 +37,11 @@ use std::{future::pending, net::IpAddr, path::Path, sync::Arc};
 
 /// The directory of local resources.
 const RESOURCES: &str = "job-resources";
+
+/// One preparation of a task in sixteen is slow, and takes up to this long.
+const SLOW_PREPARATION_MS: u64 = 600;
+
+pub(super) const FOR_MODELS: Executors = Executors { name, preparation_ms: SLOW_PREPARATION_MS };
 
 /// The state of a machine.
 pub(super) struct Machine {
@@ -64,6 +69,10 @@ pub(super) struct Machine {
 /// The address of an executor's machine.
 pub(super) fn ip(place: usize) -> IpAddr {
     IpAddr::from([10, 0, 1, place as u8 + 1])
+}
+
+fn name(place: usize) -> String {
+    format!("executor-{}", place + 1)
 }
 
 impl Machine {
@@ -144,7 +153,7 @@ impl World {
 fn config(place: usize, plan: &ExecutorsPlan) -> AgentConfig {
     AgentConfig {
         cluster: CLUSTER,
-        name: format!("executor-{}", place + 1),
+        name: name(place),
         address: format!("{}:7003", ip(place)),
         slots: plan.slots,
         labels: if plan.offers { labels(place as u8) } else { Vec::new() },

@@ -12,6 +12,7 @@ use quorate_core::{
     agent::ProcessEvent,
     types::{AttemptId, Index, Time},
 };
+use quorate_models::ProcessEvent as Observed;
 use quorate_net::{
     agent::machine::{Attempt, Order},
     rt::{Notify, mpsc, select},
@@ -112,6 +113,7 @@ impl Simulation {
             unfed_since: None,
         };
         world.processes.insert(serial, running);
+        world.observe_process(serial, Observed::Launched);
         let reality = world.reality.clone();
         drop(guard);
         if let Some(reality) = reality {
@@ -141,6 +143,13 @@ impl Simulation {
 }
 
 impl World {
+    /// Shows the models what happens to a process, if it exists.
+    fn observe_process(&mut self, serial: u64, event: Observed) {
+        if let Some(Running { machine, process, .. }) = self.processes.get(&serial) {
+            self.commits.reference.observe_process(&mut self.ledger, *machine as u8, &process.attempt, event);
+        }
+    }
+
     /// When the next event of this process is due. `None`: the machine is frozen.
     fn next_turn(&self, running: &Running) -> Option<u64> {
         let machine = &self.executors[running.machine];
@@ -219,7 +228,8 @@ impl World {
         self.processes.remove(&serial);
     }
 
-    fn tell_agent(&self, serial: u64, event: ProcessEvent) {
+    fn tell_agent(&mut self, serial: u64, event: ProcessEvent) {
+        self.observe_process(serial, (&event).into());
         let Some(running) = self.processes.get(&serial) else { return };
         // The agent may have ended.
         let _ = running.reports.send(event);
@@ -227,6 +237,7 @@ impl World {
 
     /// Kills everything below a guard. This takes some time, but no more than allowed.
     fn kill(&mut self, serial: u64) {
+        self.observe_process(serial, Observed::Killed);
         let now = self.time();
         let most = self.plan.executors.lease_ms[3] * MILLISECOND;
         let wait = within(self.draw(Purpose::KillTime, &[serial, 2]), 1, most * 9 / 10);
@@ -239,6 +250,9 @@ impl World {
 
     /// Carries out an order to a guard.
     pub(super) fn order(&mut self, serial: u64, order: Order) {
+        if matches!(order, Order::Terminate) {
+            self.observe_process(serial, Observed::Terminated);
+        }
         let now = self.time();
         let takes = within(self.draw(Purpose::KillTime, &[serial, 1]), 1, 100) * MILLISECOND;
         let Some(running) = self.processes.get_mut(&serial) else { return };
@@ -286,14 +300,20 @@ impl World {
 
     /// The outcome of a health check: why it has failed.
     pub(super) fn check_health(&mut self, attempt: &AttemptId) -> Option<String> {
-        let running = self.processes.values_mut().find(|it| it.process.attempt == *attempt);
-        let Some(hosted) = running.and_then(|it| it.process.hosted.as_mut()) else {
+        let running = self.processes.iter_mut().find(|(_, it)| it.process.attempt == *attempt);
+        let Some((serial, hosted)) =
+            running.and_then(|(serial, it)| Some((*serial, it.process.hosted.as_mut()?)))
+        else {
             return Some("it has ended".to_owned());
         };
         let failure = run_health_check(hosted, &mut self.ledger, attempt);
         if failure.is_none() {
             self.process_rules.passed(attempt);
         }
+        self.observe_process(
+            serial,
+            if failure.is_none() { Observed::CheckPassed } else { Observed::CheckFailed },
+        );
         failure
     }
 

@@ -1,0 +1,104 @@
+//! Elections: a leader is replaced only for a cause, and a healthy quorum soon has a leader.
+
+use crate::{
+    judge::{Judge, Promise},
+    observation::Scope,
+};
+use quorate_core::types::{Term, Time};
+use std::collections::BTreeMap;
+
+/// For this many election timeouts after a fault, its consequences may still cause an election.
+const AFTERMATH_TIMEOUTS: u32 = 4;
+/// Votes can split, and failed elections back off, so an election may take this many election timeouts.
+const ELECTION_TIMEOUTS: u32 = 12;
+
+#[derive(Clone, Copy, PartialEq)]
+struct Leader {
+    master: u8,
+    term: Term,
+    since: Time,
+    /// When the first leader after the latest fault was elected. Its rivals may have campaigned a little longer.
+    first_elected_at: Time,
+}
+
+#[derive(Clone, Default)]
+pub(crate) struct Election {
+    /// The term of each master that considers itself the leader.
+    claims: BTreeMap<u8, Term>,
+    highest_term: Term,
+    /// The master that leads in the highest term.
+    leader: Option<Leader>,
+    /// `None` until the first leader is lost: the first election waits for all masters to start.
+    lost_at: Option<Time>,
+    /// Passed on from one leader to the next, unless a fault lies between them.
+    first_elected_at: Option<Time>,
+}
+
+impl Election {
+    pub(crate) fn leader_since(&self) -> Option<Time> {
+        self.leader.map(|leader| leader.since)
+    }
+
+    pub(crate) fn status(&mut self, judge: &mut Judge<'_>, master: u8, term: Term, is_leader: bool) {
+        if term <= self.highest_term && self.claims.get(&master) == is_leader.then_some(&term) {
+            return;
+        }
+        if is_leader {
+            self.claims.insert(master, term);
+        } else {
+            self.claims.remove(&master);
+        }
+        self.highest_term = self.highest_term.max(term);
+
+        let claim = self.claims.iter().find(|(_, term)| **term == self.highest_term);
+        let claim = claim.map(|(&master, &term)| (master, term));
+        match self.leader {
+            Some(leader) if claim.is_some_and(|(_, term)| term == leader.term) => return,
+            Some(leader) => {
+                self.lost_at = Some(judge.now);
+                let fault_ended_at = last_fault(judge, leader.master);
+                self.first_elected_at = Some(leader.first_elected_at).filter(|at| *at > fault_ended_at);
+
+                let aftermath = judge.settings.election_timeout * AFTERMATH_TIMEOUTS;
+                let has_cause = judge.now <= fault_ended_at.max(leader.first_elected_at) + aftermath;
+                judge.check(Promise::LeaderKept, has_cause, || {
+                    format!(
+                        "node {} no longer leads term {}, although it and a quorum are healthy",
+                        leader.master + 1,
+                        leader.term
+                    )
+                });
+            }
+            None => {}
+        }
+        self.leader = claim.map(|(master, term)| {
+            let first = self.first_elected_at.filter(|at| *at > last_fault(judge, master));
+            Leader { master, term, since: judge.now, first_elected_at: first.unwrap_or(judge.now) }
+        });
+    }
+
+    pub(crate) fn check_deadlines(&self, judge: &mut Judge<'_>) {
+        // A leader of an older term keeps serving if the master with the highest term is cut off.
+        let Some(lost_at) = self.lost_at.filter(|_| self.claims.is_empty()) else { return };
+
+        let allowed = judge.settings.election_timeout * ELECTION_TIMEOUTS;
+        judge.check_deadline(Promise::LeaderElected, quorum_undisturbed(judge), (lost_at, allowed), || {
+            "a healthy quorum of masters has no leader".to_owned()
+        });
+    }
+}
+
+/// The end of the last fault that could cost this master its leadership.
+fn last_fault(judge: &Judge<'_>, leader: u8) -> Time {
+    let own = judge.calm.undisturbed(Scope::Master(leader));
+    own.max(judge.calm.undisturbed(Scope::Leadership)).max(quorum_undisturbed(judge))
+}
+
+/// Since when no fault has disturbed the network and some quorum of masters.
+fn quorum_undisturbed(judge: &Judge<'_>) -> Time {
+    let masters = (0..judge.settings.masters).map(|master| judge.calm.undisturbed(Scope::Master(master)));
+    let mut times = Vec::from_iter(masters);
+    times.sort_unstable();
+
+    times.get(times.len() / 2).copied().unwrap_or(Time::FAR).max(judge.calm.undisturbed(Scope::Cluster))
+}

@@ -1,0 +1,182 @@
+//! What is known about one attempt: what the masters have said about it, and what its process has really done.
+
+use super::Job;
+use crate::{
+    judge::Judge,
+    observation::{Exit, ProcessEvent},
+    status::{JobFile, TaskStatus},
+};
+use quorate_core::{
+    level::REPLACED_RUNS_LEVEL,
+    types::{ExecutorId, Time},
+};
+use quorate_proto::v1::JobState;
+use std::sync::Arc;
+
+#[derive(Clone)]
+pub(super) struct Attempt {
+    pub(super) executor: ExecutorId,
+    pub(super) version: u32,
+    pub(super) file: Arc<JobFile>,
+    pub(super) assigned_at: Time,
+    /// When the masters first listed the attempt as online.
+    pub(super) online_at: Option<Time>,
+    /// Whether the masters list the attempt as assigned or online.
+    pub(super) is_listed: bool,
+    /// Whether there has been a cause to stop the attempt.
+    pub(super) may_stop: bool,
+    /// Since when there has been a cause that leaves the cluster no choice.
+    pub(super) must_stop_since: Option<Time>,
+    /// Whether there has been a cause to skip the grace period.
+    pub(super) may_kill: bool,
+    /// Whether the attempt's executor had lost its lease when the masters stopped listing the attempt.
+    pub(super) was_lost: bool,
+    pub(super) process: Option<Process>,
+    /// A disconnected executor has restarted the process. The masters may then hear of any of its runs.
+    pub(super) was_relaunched: bool,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Process {
+    pub(super) machine: u8,
+    pub(super) launched_at: Time,
+    pub(super) started_at: Option<Time>,
+    /// When the process first passed a health check, or started if it has none.
+    pub(super) ready_at: Option<Time>,
+    pub(super) checked_at: Option<Time>,
+    failed_checks: u32,
+    /// Whether the failed health checks may count as a failure of the task.
+    pub(super) may_be_unhealthy: bool,
+    /// Since when they must count.
+    pub(super) unhealthy_since: Option<Time>,
+    pub(super) terminated_at: Option<Time>,
+    pub(super) is_killed: bool,
+    pub(super) exit: Option<(Time, Exit)>,
+}
+
+impl Attempt {
+    pub(super) const fn new(judge: &Judge<'_>, task: TaskStatus, file: Arc<JobFile>) -> Self {
+        Self {
+            executor: task.executor,
+            version: task.version,
+            file,
+            assigned_at: judge.now,
+            online_at: None,
+            is_listed: true,
+            may_stop: false,
+            must_stop_since: None,
+            may_kill: false,
+            was_lost: false,
+            process: None,
+            was_relaunched: false,
+        }
+    }
+
+    pub(super) fn is_open(&self) -> bool {
+        self.is_listed || self.live_process().is_some()
+    }
+
+    pub(super) fn live_process(&self) -> Option<Process> {
+        self.process.filter(|process| process.exit.is_none())
+    }
+
+    pub(super) fn ready_at(&self) -> Option<Time> {
+        self.process?.ready_at
+    }
+
+    /// Whether the attempt may have been online for longer than its `task_time_limit`.
+    pub(super) fn may_have_timed_out(&self, judge: &Judge<'_>) -> bool {
+        let limit = self.file.task_time_limit.filter(|_| self.online_at.is_some());
+        limit.zip(self.ready_at()).is_some_and(|(limit, since)| judge.may_have_elapsed(since, limit))
+    }
+
+    /// Whether the attempt of a service may have ended for a reason of its own.
+    pub(super) fn may_have_failed(&self) -> bool {
+        // An executor does not start a task whose secret is missing.
+        let Some(process) = self.process else { return self.file.has_secrets };
+        let has_exited = process.exit.is_some_and(|(_, exit)| exit != Exit::Stopped);
+        has_exited || process.may_be_unhealthy || self.was_relaunched
+    }
+
+    pub(super) fn require_stop(&mut self, now: Time) {
+        self.may_stop = true;
+        self.must_stop_since.get_or_insert(now);
+    }
+
+    /// The masters no longer list the attempt.
+    pub(super) fn release(&mut self, judge: &Judge<'_>, job: &Job) {
+        self.is_listed = false;
+        self.require_stop(judge.now);
+
+        // The other tasks of a failed job still get their grace period.
+        let keeps_grace =
+            job.status.state == JobState::Failed && job.has_safeguards() && job.cancellations.is_empty();
+        let may_be_replaced_run = job.status.parent.is_some() && job.level < REPLACED_RUNS_LEVEL;
+        self.may_kill |= !keeps_grace || may_be_replaced_run;
+    }
+
+    pub(super) fn record(&mut self, judge: &Judge<'_>, machine: u8, event: ProcessEvent) {
+        let now = judge.now;
+        if event == ProcessEvent::Launched {
+            self.was_relaunched |= self.process.replace(Process::new(machine, now)).is_some();
+        }
+        let Some(process) = self.process.as_mut().filter(|process| process.exit.is_none()) else { return };
+
+        match event {
+            ProcessEvent::Launched => {}
+            ProcessEvent::Started => {
+                process.started_at = Some(now);
+                process.ready_at = self.file.health.is_none().then_some(now);
+            }
+            ProcessEvent::CheckPassed => {
+                process.checked_at = Some(now);
+                process.failed_checks = 0;
+                process.ready_at.get_or_insert(now);
+            }
+            ProcessEvent::CheckFailed => process.fail_check(judge, &self.file),
+            ProcessEvent::Terminated => _ = process.terminated_at.get_or_insert(now),
+            ProcessEvent::Killed => process.is_killed = true,
+            ProcessEvent::Exited(exit) => process.exit = Some((now, exit)),
+        }
+    }
+}
+
+impl Process {
+    const fn new(machine: u8, launched_at: Time) -> Self {
+        Self {
+            machine,
+            launched_at,
+            started_at: None,
+            ready_at: None,
+            checked_at: None,
+            failed_checks: 0,
+            may_be_unhealthy: false,
+            unhealthy_since: None,
+            terminated_at: None,
+            is_killed: false,
+            exit: None,
+        }
+    }
+
+    pub(super) const fn is_signaled(self) -> bool {
+        self.terminated_at.is_some() || self.is_killed
+    }
+
+    fn fail_check(&mut self, judge: &Judge<'_>, file: &JobFile) {
+        self.checked_at = Some(judge.now);
+        self.failed_checks += 1;
+        let Some((health, started_at)) = file.health.zip(self.started_at) else { return };
+
+        let (may_count, must_count) = if self.ready_at.is_some() {
+            let is_over_limit = self.failed_checks >= health.failures;
+            (is_over_limit, is_over_limit)
+        } else {
+            let is_late = judge.now.since(started_at) >= judge.longest(health.start_within);
+            (judge.may_have_elapsed(started_at, health.start_within), is_late)
+        };
+        self.may_be_unhealthy |= may_count;
+        if must_count {
+            self.unhealthy_since.get_or_insert(judge.now);
+        }
+    }
+}

@@ -1,0 +1,391 @@
+//! Jobs: what becomes of tasks and their processes, and when.
+//!
+//! This file tracks the state. The others judge one kind of harm each, with the deadlines that belong to it.
+
+mod attempt;
+mod outcomes;
+mod results;
+mod rollouts;
+mod starts;
+mod stops;
+
+use crate::{
+    failover::Failover,
+    judge::{Judge, Promise},
+    observation::ProcessEvent,
+    status::{Accepted, Commit, JobFile, JobStatus, TaskStatus},
+};
+use attempt::Attempt;
+use core::time::Duration;
+use quorate_core::{
+    level::{SAFEGUARDS_LEVEL, UPDATED_DEADLINES_LEVEL},
+    types::{AttemptId, Epoch, ExecutorId, Index, JobId, TaskKey, Time},
+};
+use quorate_proto::v1::{JobAction, JobState, TaskState};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+#[derive(Clone, Default)]
+pub(crate) struct Jobs {
+    jobs: BTreeMap<JobId, Job>,
+    attempts: BTreeMap<AttemptId, Attempt>,
+    /// The attempts that the masters list, or whose process exists.
+    open: BTreeSet<AttemptId>,
+    projects: BTreeMap<String, Project>,
+    /// For each executor, when a task last occupied it.
+    occupied_at: BTreeMap<ExecutorId, Time>,
+}
+
+/// Bounds on the true time at which the leader has made a decision.
+#[derive(Clone, Copy)]
+struct Moment {
+    earliest: Time,
+    latest: Time,
+}
+
+impl Moment {
+    fn now(judge: &Judge<'_>) -> Self {
+        Self { earliest: judge.earliest_acceptance(), latest: judge.now }
+    }
+}
+
+#[derive(Clone)]
+struct Job {
+    status: JobStatus,
+    /// The file of each version that the job has had.
+    versions: BTreeMap<u32, Arc<JobFile>>,
+    tasks: BTreeMap<u32, Task>,
+    created: Moment,
+    ended: Option<Moment>,
+    /// When the status of the job, or of one of its tasks or children, last changed.
+    changed_at: Time,
+    /// When one of the job's tasks last entered another state.
+    progressed_at: Time,
+    /// When the job was last applied, paused, resumed, restarted or rolled back, or stopped waiting for others.
+    reconfigured_at: Time,
+    /// The requests to cancel the job, with their timeouts.
+    cancellations: Vec<(Moment, Duration)>,
+    /// The attempts up to this log index are to be restarted.
+    restart_ordered: Index,
+    /// Like `restart_ordered`, but also counts writes that may have changed a secret.
+    restart_allowed: Index,
+    /// When the current rollout began, at the earliest.
+    rollout_began: Time,
+    /// Whether a task of the current version has failed during the current rollout.
+    has_failed_in_rollout: bool,
+    /// The job waits until the processes of an earlier job with the same id have exited.
+    has_predecessor: bool,
+    /// The feature level at which the job was created.
+    level: u32,
+    /// At earlier levels, an update in progress ignores a new `update.deadline`.
+    may_have_old_deadline: bool,
+}
+
+#[derive(Clone)]
+struct Task {
+    status: TaskStatus,
+    /// When the task last entered its state.
+    since: Time,
+    retry: Option<Retry>,
+}
+
+/// The wait of a task whose process has failed.
+#[derive(Clone, Copy)]
+struct Retry {
+    failed_at: Time,
+    backoff: Duration,
+    /// A service's task keeps its capacity on this executor.
+    executor: ExecutorId,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Project {
+    priority: i32,
+    is_preemptible: bool,
+}
+
+impl Job {
+    fn new(judge: &Judge<'_>, status: JobStatus, has_predecessor: bool, level: u32) -> Self {
+        Self {
+            status,
+            versions: BTreeMap::new(),
+            tasks: BTreeMap::new(),
+            created: Moment::now(judge),
+            ended: None,
+            changed_at: judge.now,
+            progressed_at: judge.now,
+            reconfigured_at: judge.now,
+            cancellations: Vec::new(),
+            restart_ordered: Index(0),
+            restart_allowed: Index(0),
+            rollout_began: judge.earliest_acceptance(),
+            has_failed_in_rollout: false,
+            has_predecessor,
+            level,
+            may_have_old_deadline: false,
+        }
+    }
+
+    /// Whether the job's feature level protects stopping and failed tasks.
+    const fn has_safeguards(&self) -> bool {
+        self.level >= SAFEGUARDS_LEVEL
+    }
+
+    /// Whether the job has not ended, and is not being canceled.
+    const fn is_active(&self) -> bool {
+        matches!(self.status.state, JobState::Created | JobState::Running)
+    }
+
+    /// Whether the job's tasks should be running.
+    const fn should_run(&self) -> bool {
+        self.is_active() && !self.status.is_paused && self.status.awaits.is_empty()
+    }
+
+    /// Lets failed tasks start at once, because what has failed is being replaced.
+    fn end_backoffs(&mut self) {
+        for retry in self.tasks.values_mut().filter_map(|task| task.retry.as_mut()) {
+            retry.failed_at = Time(0);
+        }
+    }
+}
+
+impl TaskStatus {
+    /// The epoch of the attempt that the masters list as assigned or online.
+    fn attempt(self) -> Option<Epoch> {
+        matches!(self.state, TaskState::Assigned | TaskState::Online).then_some(self.epoch)
+    }
+}
+
+impl Jobs {
+    pub(crate) fn process(
+        &mut self,
+        judge: &mut Judge<'_>,
+        fleet: &Failover,
+        machine: u8,
+        id: &AttemptId,
+        event: ProcessEvent,
+    ) {
+        let attempt = self.attempts.get_mut(id);
+        judge.check(Promise::ResultTrue, attempt.is_some(), || {
+            format!("machine {machine} runs {id}, which the masters have never assigned")
+        });
+        let Some(attempt) = attempt else { return };
+
+        match event {
+            ProcessEvent::Terminated | ProcessEvent::Killed => {
+                stops::check_signal(judge, fleet, id, attempt, event)
+            }
+            ProcessEvent::CheckPassed | ProcessEvent::CheckFailed => {
+                stops::check_interval(judge, id, attempt)
+            }
+            ProcessEvent::Launched | ProcessEvent::Started | ProcessEvent::Exited(_) => {}
+        }
+        attempt.record(judge, machine, event);
+
+        if attempt.is_open() {
+            self.open.insert(id.clone());
+        } else {
+            self.open.remove(id);
+        }
+    }
+
+    pub(crate) fn committed(&mut self, judge: &mut Judge<'_>, fleet: &Failover, commit: Commit<'_>) {
+        if let Some(request) = commit.request {
+            self.take_request(judge, commit.index, request);
+        }
+        if commit.jobs.is_empty() && commit.tasks.is_empty() && commit.executors.is_empty() {
+            return;
+        }
+
+        // A task is judged by its job's new status, and a job by the new status of its tasks.
+        let mut earlier = BTreeMap::new();
+        let mut deleted = Vec::new();
+        for (id, status) in commit.jobs {
+            match status {
+                Some(status) => _ = earlier.insert(id, self.set_job(judge, id, status, commit.level)),
+                None => deleted.push(id),
+            }
+        }
+        for (key, status) in commit.tasks {
+            self.set_task(judge, fleet, key, status, earlier.get(&key.job));
+        }
+        for (id, before) in &earlier {
+            self.check_outcome(judge, id, before);
+            self.check_rollout(judge, id, before, commit.request);
+        }
+
+        self.note_stop_causes(judge, fleet);
+        for id in &deleted {
+            self.check_deletion(judge, id, commit.request, &deleted);
+        }
+        for id in deleted {
+            self.jobs.remove(id);
+        }
+    }
+
+    pub(crate) fn check_deadlines(&mut self, judge: &mut Judge<'_>, fleet: &Failover) {
+        for id in &self.open {
+            let attempt = &self.attempts[id];
+            stops::check_deadlines(judge, fleet, id, attempt);
+            results::check_deadlines(judge, fleet, id, attempt);
+        }
+        for (id, job) in &self.jobs {
+            self.check_outcome_deadlines(judge, id, job);
+            self.check_rollout_deadlines(judge, id, job);
+        }
+        self.check_start_deadlines(judge, fleet);
+    }
+
+    fn take_request(&mut self, judge: &Judge<'_>, index: Index, request: Accepted<'_>) {
+        match request {
+            Accepted::Cancel { job, timeout } => {
+                let cancellation = (Moment::now(judge), timeout);
+                for id in self.family(job) {
+                    // Canceling a job that has already ended cuts short the grace period of its tasks.
+                    for (_, attempt) in self.attempts.range_mut(attempts_of(&id)) {
+                        attempt.may_kill |= !attempt.is_listed;
+                    }
+                    self.jobs.entry(id).and_modify(|job| job.cancellations.push(cancellation));
+                }
+            }
+            Accepted::Apply { job } | Accepted::Control { job, .. } => {
+                let Some(job) = JobId::parse(job).and_then(|id| self.jobs.get_mut(&id)) else { return };
+                job.reconfigured_at = judge.now;
+                if matches!(request, Accepted::Control { action: JobAction::Restart, .. }) {
+                    (job.restart_ordered, job.restart_allowed) = (index, index);
+                    job.end_backoffs();
+                }
+            }
+            Accepted::Write { key } => {
+                let is_written = |secret: &String| key.is_none_or(|key| key == secret.as_bytes());
+                for job in
+                    self.jobs.values_mut().filter(|it| it.status.file.restart_on.iter().any(is_written))
+                {
+                    job.restart_allowed = index;
+                    job.reconfigured_at = judge.now;
+                    job.end_backoffs();
+                }
+            }
+            Accepted::SetPriority { project, priority } => {
+                self.projects.entry(project.to_owned()).or_default().priority = priority;
+            }
+            Accepted::SetPreemptible { project, is_preemptible } => {
+                self.projects.entry(project.to_owned()).or_default().is_preemptible = is_preemptible;
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns the job's earlier status. For a new job, that is the same as the new status.
+    fn set_job(&mut self, judge: &Judge<'_>, id: &JobId, status: JobStatus, level: u32) -> JobStatus {
+        let is_new = self.jobs.get(id).is_none_or(|job| job.status.created != status.created);
+        if is_new {
+            let has_predecessor = self.attempts.range(attempts_of(id)).next().is_some();
+            self.jobs.insert(id.clone(), Job::new(judge, status.clone(), has_predecessor, level));
+        }
+        if let Some(parent) = status.parent.as_ref().and_then(|parent| self.jobs.get_mut(parent)) {
+            parent.changed_at = judge.now;
+        }
+
+        let job = self.jobs.get_mut(id).expect("the job was just inserted");
+        job.changed_at = judge.now;
+        job.versions.insert(status.version, Arc::clone(&status.file));
+        if status.state.is_terminal() {
+            job.ended.get_or_insert_with(|| Moment::now(judge));
+        }
+        if status.version != job.status.version {
+            job.end_backoffs();
+        }
+        job.may_have_old_deadline |= level < UPDATED_DEADLINES_LEVEL
+            && status.file.update.deadline_ms != job.status.file.update.deadline_ms;
+
+        let configuration = |it: &JobStatus| (it.version, it.is_paused, it.awaits.len(), it.rollout);
+        if configuration(&status) != configuration(&job.status) {
+            job.reconfigured_at = judge.now;
+        }
+        core::mem::replace(&mut job.status, status)
+    }
+
+    /// `earlier` is the status of the task's job before this log entry, if the entry has changed the job.
+    fn set_task(
+        &mut self,
+        judge: &mut Judge<'_>,
+        fleet: &Failover,
+        key: &TaskKey,
+        status: Option<TaskStatus>,
+        earlier: Option<&JobStatus>,
+    ) {
+        let Some(job) = self.jobs.get_mut(&key.job) else { return };
+        job.changed_at = judge.now;
+        let before = job.tasks.remove(&key.number);
+        let mut retry = before.as_ref().and_then(|task| task.retry);
+        let old_epoch = before.as_ref().and_then(|task| task.status.attempt());
+        let new_epoch = status.and_then(TaskStatus::attempt);
+
+        if let Some((before, epoch)) = before.as_ref().zip(old_epoch).filter(|_| old_epoch != new_epoch) {
+            let id = AttemptId { task: key.clone(), epoch };
+            let attempt = self.attempts.get_mut(&id).expect("every listed attempt is known");
+            let ending =
+                results::Ending { id: &id, before: before.status, after: status, job_before: earlier };
+            retry = ending.check(judge, fleet, job, attempt);
+
+            attempt.release(judge, job);
+            job.progressed_at = judge.now;
+            self.occupied_at.insert(attempt.executor, judge.now);
+            if !attempt.is_open() {
+                self.open.remove(&id);
+            }
+        }
+
+        let Some(status) = status else { return };
+        if let Some(epoch) = new_epoch {
+            let id = AttemptId { task: key.clone(), epoch };
+            if old_epoch != new_epoch {
+                starts::check_assignment(judge, &id, retry.take());
+                let file = job.versions.get(&status.version).unwrap_or(&job.status.file);
+                self.attempts.insert(id.clone(), Attempt::new(judge, status, Arc::clone(file)));
+                self.open.insert(id.clone());
+            }
+            if let Some(attempt) = self.attempts.get_mut(&id).filter(|_| status.state == TaskState::Online) {
+                results::check_online(judge, &id, attempt);
+            }
+        }
+
+        let is_unchanged =
+            |task: &Task| (task.status.state, task.status.epoch) == (status.state, status.epoch);
+        let since = before.filter(is_unchanged).map_or(judge.now, |task| task.since);
+        job.progressed_at = job.progressed_at.max(since);
+        job.tasks.insert(key.number, Task { status, since, retry });
+    }
+
+    fn children<'a>(&'a self, id: &'a JobId) -> impl Iterator<Item = (&'a JobId, &'a Job)> {
+        // A child's id begins with that of its parent.
+        let candidates =
+            self.jobs.range(id..).take_while(|(other, _)| other.as_str().starts_with(id.as_str()));
+        candidates.filter(move |(_, job)| job.status.parent.as_ref() == Some(id))
+    }
+
+    /// A job and all its descendants.
+    fn family(&self, id: &JobId) -> Vec<JobId> {
+        let descendants = self.children(id).flat_map(|(child, _)| self.family(child));
+        descendants.chain([id.clone()]).collect()
+    }
+
+    fn parent(&self, job: &Job) -> Option<&Job> {
+        self.jobs.get(job.status.parent.as_ref()?)
+    }
+
+    /// The attempts of a job that the masters list as assigned or online.
+    fn listed_attempts(&self, id: &JobId) -> impl Iterator<Item = (&AttemptId, &Attempt)> {
+        let open = self.open.range(attempts_of(id)).map(|id| (id, &self.attempts[id]));
+        open.filter(|(_, attempt)| attempt.is_listed)
+    }
+}
+
+/// The range of all attempts of a job.
+fn attempts_of(job: &JobId) -> core::ops::RangeInclusive<AttemptId> {
+    let at = |number, epoch| AttemptId { task: TaskKey { job: job.clone(), number }, epoch: Epoch(epoch) };
+    at(0, 0)..=at(u32::MAX, u64::MAX)
+}

@@ -1,0 +1,143 @@
+//! A rolling update fails or is rolled back only for a cause, succeeds only when it has, and does not stall.
+
+use super::{Job, Jobs};
+use crate::{
+    judge::{Judge, Promise},
+    status::{Accepted, JobStatus},
+};
+use core::time::Duration;
+use quorate_core::types::JobId;
+use quorate_proto::{
+    v1::{JobAction, TaskState},
+    v2::RolloutKind,
+};
+
+/// Whether a rollout has a deadline and can fail. A restart and a rollback cannot.
+pub(super) const fn can_fail(rollout: RolloutKind) -> bool {
+    matches!(rollout, RolloutKind::Trial | RolloutKind::Change)
+}
+
+impl Jobs {
+    pub(super) fn check_rollout(
+        &mut self,
+        judge: &mut Judge<'_>,
+        id: &JobId,
+        before: &JobStatus,
+        request: Option<Accepted<'_>>,
+    ) {
+        let is_ordered = match request {
+            Some(Accepted::Apply { job } | Accepted::Control { job, action: JobAction::RollBack }) => {
+                job == id.as_str()
+            }
+            _ => false,
+        };
+        let job = &self.jobs[id];
+        if !is_ordered && job.is_active() {
+            self.check_verdict(judge, id, job, before);
+        }
+
+        let job = self.jobs.get_mut(id).expect("the job was just updated");
+        if job.status.version != before.version {
+            job.rollout_began = judge.earliest_acceptance();
+        }
+        if job.status.version != before.version || job.status.rollout != before.rollout {
+            job.has_failed_in_rollout = false;
+        }
+    }
+
+    /// Judges what the cluster has decided about a rollout by itself.
+    fn check_verdict(&self, judge: &mut Judge<'_>, id: &JobId, job: &Job, before: &JobStatus) {
+        let policy = before.file.update;
+        let version = before.version;
+        let is_rolled_back = job.status.version != version;
+
+        if is_rolled_back {
+            let may_roll_back = before.rollout == RolloutKind::Change && !policy.halt_on_failure;
+            judge.check(Promise::RollbackJustified, may_roll_back, || {
+                format!("job {id} leaves version {version}, although no update that may be rolled back was in progress")
+            });
+        }
+
+        if !before.has_rollout_failed && (is_rolled_back || job.status.has_rollout_failed) {
+            let deadline = Duration::from_millis(policy.deadline_ms);
+            // An update also fails if its image cannot be pulled.
+            let has_cause = job.has_failed_in_rollout
+                || judge.may_have_elapsed(job.rollout_began, deadline)
+                || before.file.has_image
+                || job.may_have_old_deadline;
+            judge.check(Promise::RollbackJustified, has_cause, || {
+                format!("version {version} of job {id} fails before its deadline, although none of its tasks has failed")
+            });
+        }
+
+        if can_fail(before.rollout) && job.status.rollout == RolloutKind::Unspecified && !is_rolled_back {
+            let healthy_for = Duration::from_millis(policy.healthy_for_ms);
+            let mut proven = 0;
+            let mut outdated = 0;
+            for (_, attempt) in self.listed_attempts(id) {
+                let ready_at =
+                    if attempt.was_relaunched { Some(attempt.assigned_at) } else { attempt.ready_at() };
+                let is_proven = ready_at.is_some_and(|since| judge.may_have_elapsed(since, healthy_for));
+                proven += u32::from(is_proven && attempt.version == version);
+                outdated += u32::from(attempt.version != version && attempt.must_stop_since.is_none());
+            }
+
+            let tasks = job.status.file.tasks;
+            let needed = if before.rollout == RolloutKind::Trial { tasks } else { tasks.min(1) };
+            judge.check(Promise::RollbackJustified, outdated == 0 && proven >= needed, || {
+                format!(
+                    "version {version} of job {id} counts as rolled out, with {outdated} old tasks and {proven} \
+                     that have been healthy for {healthy_for:?}"
+                )
+            });
+        }
+    }
+
+    pub(super) fn check_rollout_deadlines(&self, judge: &mut Judge<'_>, id: &JobId, job: &Job) {
+        let status = &job.status;
+        let file = &status.file;
+        if !file.is_service || !job.should_run() {
+            return;
+        }
+
+        let healthy_for = Duration::from_millis(file.update.healthy_for_ms);
+        let since = job.progressed_at.max(job.reconfigured_at);
+        let (masters, machines) = (judge.calm.of_masters(), judge.calm.of_all_machines());
+        let exit_time = judge.settings.kill + judge.reaction_time();
+        let mut expect = |calm, allowed, what: &str| {
+            judge.check_deadline(Promise::RolloutPrompt, calm, (since, allowed), || {
+                format!("job {id} {what}")
+            });
+        };
+
+        if status.has_rollout_failed {
+            if status.rollout == RolloutKind::Change && !file.update.halt_on_failure {
+                expect(masters, Duration::ZERO, "has a failed update, and is not rolled back");
+            }
+            return;
+        }
+        let deadline = Duration::from_millis(file.update.deadline_ms);
+        if can_fail(status.rollout) && file.tasks > 0 && !job.may_have_old_deadline {
+            expect(
+                masters,
+                healthy_for + deadline,
+                "has missed the deadline of its update, which has not failed",
+            );
+        }
+
+        // With all tasks online, nothing stands in the way of replacing the next one.
+        let is_online = job.tasks.values().all(|task| task.status.state == TaskState::Online);
+        let has_old_tasks = self
+            .listed_attempts(id)
+            .any(|(id, attempt)| attempt.version != status.version || id.epoch.0 < job.restart_ordered.0);
+        if is_online && !job.tasks.is_empty() && (has_old_tasks || status.rollout != RolloutKind::Unspecified)
+        {
+            let stop_time = job.versions.values().map(|file| file.stop_delay + file.stop_timeout).max();
+            let allowed = healthy_for + stop_time.unwrap_or_default() + exit_time;
+            // A system job keeps its old tasks until the deadline if no executor suits the new version.
+            let may_wait = file.is_system && status.rollout == RolloutKind::Change;
+            let allowed = if may_wait { allowed + deadline } else { allowed };
+            expect(machines, allowed, "has only healthy tasks, and its update or restart does not go on");
+        }
+    }
+}

@@ -1,0 +1,395 @@
+//! Turns a committed log entry into what a user can know about it: the request that was accepted, and the new
+//! status of each object that has changed.
+//!
+//! This is the only module that reads the replicated state. It leaves out the deadlines that the product has
+//! computed for jobs, tasks and executors, so that no model can rely on them.
+
+use core::time::Duration;
+use quorate_core::{
+    command::LogCommand,
+    state::{ApplyOutcome, RecordId, State},
+    types::{CollectionId, Epoch, ExecutorId, Index, JobId, ParticipantId, SegmentId, TaskKey},
+};
+use quorate_proto::{
+    v1::{
+        self as pb, ExecutorDrain, JobAction, JobState, TaskState, change_registry_request::Change,
+        client_reply::Body as Reply, client_request::Body as Request,
+    },
+    v2::{self, RolloutKind, request::Body as RequestV2},
+    wire::Wire,
+};
+use std::sync::Arc;
+
+/// One committed log entry. A status of `None` means that the object was deleted.
+pub(crate) struct Commit<'a> {
+    pub(crate) index: Index,
+    /// Earlier feature levels promise less.
+    pub(crate) level: u32,
+    pub(crate) request: Option<Accepted<'a>>,
+    pub(crate) executors: Vec<(ExecutorId, Option<ExecutorStatus<'a>>)>,
+    pub(crate) jobs: Vec<(&'a JobId, Option<JobStatus>)>,
+    pub(crate) tasks: Vec<(&'a TaskKey, Option<TaskStatus>)>,
+    pub(crate) catalog: Vec<CatalogChange>,
+}
+
+/// An accepted request that gives the cluster a reason to act.
+#[derive(Clone, Copy)]
+pub(crate) enum Accepted<'a> {
+    /// The members or the permitted feature level change.
+    Reconfigure,
+    RaiseAlarm,
+    /// An executor ends one of its own registrations.
+    Leave {
+        executor: ExecutorId,
+    },
+    Drain {
+        executor: ExecutorId,
+        mode: ExecutorDrain,
+        deadline: Option<Duration>,
+    },
+    Apply {
+        job: &'a str,
+    },
+    Control {
+        job: &'a str,
+        action: JobAction,
+    },
+    Cancel {
+        job: &'a JobId,
+        timeout: Duration,
+    },
+    Delete {
+        job: &'a JobId,
+    },
+    SetPriority {
+        project: &'a str,
+        priority: i32,
+    },
+    SetPreemptible {
+        project: &'a str,
+        is_preemptible: bool,
+    },
+    /// A key is written. `None`: any keys may be.
+    Write {
+        key: Option<&'a [u8]>,
+    },
+    /// A proxy has reserved rows.
+    Reserve(&'a pb::AssignSegmentsReply),
+    /// A writer has read its channel up to a timestamp.
+    Report {
+        channel: (CollectionId, u32),
+        read_below: u64,
+    },
+    /// A user seals segments, or a query node reports their memory.
+    Seal,
+}
+
+pub(crate) struct ExecutorStatus<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) slots: u32,
+    pub(crate) drain: ExecutorDrain,
+    pub(crate) is_rejected: bool,
+}
+
+#[derive(Clone)]
+pub(crate) struct JobStatus {
+    /// Tells apart jobs that have had the same id.
+    pub(crate) created: Index,
+    pub(crate) state: JobState,
+    pub(crate) version: u32,
+    pub(crate) parent: Option<JobId>,
+    pub(crate) is_paused: bool,
+    /// The dependencies that are not ready yet.
+    pub(crate) awaits: Vec<JobId>,
+    pub(crate) rollout: RolloutKind,
+    pub(crate) has_rollout_failed: bool,
+    pub(crate) file: Arc<JobFile>,
+}
+
+/// The keys of a job file that the models need. See `docs/reference/job-files.md`.
+pub(crate) struct JobFile {
+    pub(crate) is_service: bool,
+    pub(crate) is_system: bool,
+    pub(crate) is_custom: bool,
+    pub(crate) is_applied: bool,
+    /// The `overlap` key, if the job has a schedule.
+    pub(crate) schedule: Option<pb::Overlap>,
+    pub(crate) tasks: u32,
+    pub(crate) slots: u32,
+    pub(crate) project: String,
+    pub(crate) priority: i32,
+    /// Whether more than free slots decides where and when a task may run.
+    pub(crate) has_constraints: bool,
+    pub(crate) has_anti_affinity: bool,
+    pub(crate) has_secrets: bool,
+    pub(crate) has_image: bool,
+    pub(crate) restart_on: Vec<String>,
+    pub(crate) health: Option<HealthCheck>,
+    pub(crate) retry: pb::RetryPolicy,
+    pub(crate) update: pb::UpdatePolicy,
+    pub(crate) starts_first: bool,
+    pub(crate) outlives_lease: bool,
+    pub(crate) after: Vec<JobId>,
+    pub(crate) stop_delay: Duration,
+    pub(crate) stop_timeout: Duration,
+    pub(crate) time_limit: Option<Duration>,
+    pub(crate) task_time_limit: Option<Duration>,
+    pub(crate) keep: Option<Duration>,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct HealthCheck {
+    pub(crate) interval: Duration,
+    pub(crate) start_within: Duration,
+    pub(crate) failures: u32,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct TaskStatus {
+    pub(crate) state: TaskState,
+    pub(crate) epoch: Epoch,
+    pub(crate) executor: ExecutorId,
+    pub(crate) version: u32,
+    pub(crate) failures: u32,
+    pub(crate) failures_total: u32,
+    pub(crate) outlives_lease: bool,
+}
+
+pub(crate) enum CatalogChange {
+    Collection(CollectionId, Option<pb::Collection>),
+    Load(CollectionId, Option<v2::CollectionLoad>),
+    Channel((CollectionId, u32), Option<v2::Channel>),
+    Segment(SegmentId, Option<pb::Segment>),
+    Replicas(SegmentId, Option<v2::Place>),
+    /// Whether a participant is listed, and is not being removed.
+    Participant(ParticipantId, bool),
+    Writer(ParticipantId, Option<v2::Writer>),
+    QueryNode(ParticipantId, Option<v2::QueryNode>),
+}
+
+impl<'a> Commit<'a> {
+    pub(crate) fn read(state: &'a State, command: &'a LogCommand, outcome: &'a ApplyOutcome) -> Self {
+        // A retry gets the response of an earlier log entry.
+        let reply = &outcome.reply;
+        let is_accepted = reply.index == state.index().0
+            && match &reply.body {
+                // Canceling a deleted job still hurries its remaining tasks.
+                Some(Reply::Refusal(refusal)) => {
+                    matches!(command, LogCommand::CancelJob { .. })
+                        && refusal.code() == pb::RefusalCode::NotFound
+                }
+                _ => true,
+            };
+
+        let mut commit = Self {
+            index: state.index(),
+            level: state.feature_level(),
+            request: Accepted::of(command, reply).filter(|_| is_accepted),
+            executors: Vec::new(),
+            jobs: Vec::new(),
+            tasks: Vec::new(),
+            catalog: Vec::new(),
+        };
+
+        for key in &outcome.touched {
+            match key {
+                RecordId::Executor(id) => commit.executors.push((*id, ExecutorStatus::of(state, *id))),
+                RecordId::Job(id) => commit.jobs.push((id, JobStatus::of(state, id))),
+                RecordId::Task(task) => commit.tasks.push((task, TaskStatus::of(state, task))),
+                _ => commit.catalog.extend(CatalogChange::of(state, key)),
+            }
+        }
+        commit
+    }
+}
+
+impl<'a> Accepted<'a> {
+    fn of(command: &'a LogCommand, reply: &'a pb::ClientReply) -> Option<Self> {
+        Some(match command {
+            LogCommand::ChangeMembers { .. } | LogCommand::HoldLevel { .. } => Self::Reconfigure,
+            LogCommand::RaiseAlarm { .. } => Self::RaiseAlarm,
+
+            LogCommand::DeregisterExecutor { executor, .. } => Self::Leave { executor: *executor },
+            LogCommand::RegisterExecutor { request, .. } => {
+                Self::Leave { executor: ExecutorId(request.ended_executor) }
+            }
+            LogCommand::RemoveExecutor { executor } => {
+                Self::Drain { executor: *executor, mode: ExecutorDrain::Leaving, deadline: None }
+            }
+            LogCommand::DrainExecutor { executor, drain, deadline_ms } => {
+                let deadline = Some(Duration::from_millis(*deadline_ms));
+                Self::Drain { executor: *executor, mode: *drain, deadline }
+            }
+
+            LogCommand::CancelJob { id, timeout_ms } => {
+                Self::Cancel { job: id, timeout: Duration::from_millis(*timeout_ms) }
+            }
+            LogCommand::DeleteJob { id } => Self::Delete { job: id },
+            LogCommand::ApplyJob { request, .. } => Self::Apply { job: &request.id },
+            LogCommand::Jobs { request } | LogCommand::Catalog { request, .. } => {
+                return Self::of_request(request.body.as_ref()?, reply);
+            }
+            LogCommand::CatalogV2 { request, .. } => match request.body.as_ref()? {
+                RequestV2::ReportChannel(report) => {
+                    let owned = report.ownership?;
+                    Self::Report {
+                        channel: (CollectionId(owned.collection), owned.channel),
+                        read_below: report.tick,
+                    }
+                }
+                _ => return None,
+            },
+
+            LogCommand::Put { key, .. } | LogCommand::CompareAndSet { key, .. } => {
+                Self::Write { key: Some(key) }
+            }
+            LogCommand::Keys { .. } | LogCommand::PutBatch { .. } => Self::Write { key: None },
+            _ => return None,
+        })
+    }
+
+    fn of_request(request: &'a Request, reply: &'a pb::ClientReply) -> Option<Self> {
+        Some(match (request, reply.body.as_ref()?) {
+            (Request::ApplyJob(apply), _) => Self::Apply { job: &apply.id },
+            (Request::ControlJob(control), _) => Self::Control { job: &control.id, action: control.action() },
+            (Request::ChangeRegistry(registry), _) => match registry.change.as_ref()? {
+                Change::SetProject(it) => Self::SetPriority { project: &it.name, priority: it.priority },
+                Change::SetPolicy(it) => {
+                    Self::SetPreemptible { project: &it.project, is_preemptible: it.preemptible }
+                }
+                Change::DeleteProject(project) => Self::SetPreemptible { project, is_preemptible: false },
+                _ => return None,
+            },
+
+            (_, Reply::AssignSegments(reservation)) => Self::Reserve(reservation),
+            (Request::ReportRows(report), _) => Self::Report {
+                channel: (CollectionId(report.collection), report.channel),
+                read_below: report.read_below,
+            },
+            (Request::SealSegments(_) | Request::ReportStatistics(_), _) => Self::Seal,
+            _ => return None,
+        })
+    }
+}
+
+impl<'a> ExecutorStatus<'a> {
+    fn of(state: &'a State, id: ExecutorId) -> Option<Self> {
+        let executor = state.executor(id)?;
+        let drain = if executor.removing { ExecutorDrain::Leaving } else { executor.drain() };
+        Some(Self { name: &executor.name, slots: executor.slots, drain, is_rejected: executor.removing })
+    }
+}
+
+impl JobStatus {
+    fn of(state: &State, id: &JobId) -> Option<Self> {
+        let job = state.job(id)?;
+        let progress = job.progress();
+
+        Some(Self {
+            created: Index(job.created_index),
+            state: job.state(),
+            version: progress.version,
+            parent: JobId::parse(&progress.parent),
+            is_paused: progress.paused,
+            awaits: job_ids(&progress.awaits),
+            rollout: progress.rollout_kind(),
+            has_rollout_failed: progress.rollout.as_ref().is_some_and(|it| !it.failure.is_empty()),
+            file: Arc::new(JobFile::of(job.specification(), state.job_tail(id, progress.version))),
+        })
+    }
+}
+
+impl JobFile {
+    fn of(specification: &pb::JobSpecification, tail: Option<&v2::JobDefinition>) -> Self {
+        let options = specification.options();
+        let extension = options.extension();
+        let placement = options.placement();
+        let limit = |ms: u64| (ms != 0).then(|| Duration::from_millis(ms));
+
+        let has_constraints = !(placement.required.is_empty() && placement.apart.is_empty())
+            || !placement.project.is_empty()
+            || placement.resources.iter().any(|resource| resource.amount != 0)
+            || options.first_port != 0
+            || options.extension_file().is_some()
+            || options.engine.is_some()
+            || tail.is_some();
+
+        Self {
+            is_service: specification.r#type() == pb::JobType::Service,
+            is_system: extension.system,
+            is_custom: options.engine.is_some(),
+            is_applied: specification.options.is_some(),
+            schedule: options.schedule.as_ref().map(pb::Schedule::overlap),
+            tasks: specification.own_tasks(),
+            slots: specification.slots_per_task,
+            project: placement.project.clone(),
+            priority: placement.priority,
+            has_constraints,
+            has_anti_affinity: !placement.apart.is_empty(),
+            has_secrets: !options.secrets.is_empty(),
+            has_image: extension.container.is_some(),
+            health: options.health.as_ref().map(|check| HealthCheck {
+                interval: Duration::from_millis(check.interval_ms),
+                start_within: Duration::from_millis(check.start_within_ms),
+                failures: check.failures,
+            }),
+            retry: specification.retry.unwrap_or_default(),
+            update: options.update.unwrap_or_default(),
+            starts_first: tail.is_some_and(v2::JobDefinition::starts_first),
+            outlives_lease: tail.is_some_and(|tail| tail.disconnect.is_some()),
+            after: job_ids(&options.after),
+            stop_delay: Duration::from_millis(extension.stop_delay_ms),
+            stop_timeout: Duration::from_millis(specification.stop_timeout_ms),
+            time_limit: limit(extension.time_limit_ms),
+            task_time_limit: limit(extension.task_time_limit_ms),
+            keep: limit(specification.keep_ms),
+            restart_on: extension.restart_on,
+        }
+    }
+}
+
+fn job_ids(names: &[String]) -> Vec<JobId> {
+    names.iter().filter_map(|name| JobId::parse(name)).collect()
+}
+
+impl TaskStatus {
+    fn of(state: &State, key: &TaskKey) -> Option<Self> {
+        let task = state.task(key)?;
+        Some(Self {
+            state: task.state(),
+            epoch: Epoch(task.epoch),
+            executor: ExecutorId(task.executor),
+            version: task.version,
+            failures: task.failures,
+            failures_total: task.failures_total,
+            outlives_lease: state.job_tail(&key.job, task.version).is_some_and(|it| it.disconnect.is_some()),
+        })
+    }
+}
+
+impl CatalogChange {
+    fn of(state: &State, key: &RecordId) -> Option<Self> {
+        Some(match *key {
+            RecordId::Collection(id) => Self::Collection(id, get(state, key)),
+            RecordId::Load(id) => Self::Load(id, get(state, key)),
+            RecordId::Channel(channel) => Self::Channel(channel, get(state, key)),
+            RecordId::Segment(id) => Self::Segment(id, get(state, key)),
+            RecordId::Place(id) => Self::Replicas(id, get(state, key)),
+            RecordId::Participant(id) => {
+                Self::Participant(id, state.participant(id).is_some_and(|it| !it.removing))
+            }
+            RecordId::Writer(id) => Self::Writer(id, get(state, key)),
+            RecordId::QueryNode(id) => Self::QueryNode(id, get(state, key)),
+            _ => return None,
+        })
+    }
+}
+
+/// Reads an object with the request that a user would send.
+fn get<M: Wire>(state: &State, key: &RecordId) -> Option<M> {
+    let request = pb::GetRequest { key: key.public_key(), stale: true };
+    let Reply::Get(reply) = state.query(&pb::ClientRequest { body: Some(request.into()) }).body? else {
+        return None;
+    };
+    M::decode(reply.item?.value).ok()
+}

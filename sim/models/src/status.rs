@@ -306,13 +306,13 @@ impl JobFile {
         let placement = options.placement();
         let limit = |ms: u64| (ms != 0).then(|| Duration::from_millis(ms));
 
-        let has_constraints = !(placement.required.is_empty() && placement.apart.is_empty())
-            || !placement.project.is_empty()
-            || placement.resources.iter().any(|resource| resource.amount != 0)
-            || options.first_port != 0
-            || options.extension_file().is_some()
-            || options.engine.is_some()
-            || tail.is_some();
+        let has_constraints =
+            !(placement.required.is_empty() && placement.apart.is_empty() && placement.project.is_empty())
+                || placement.resources.iter().any(|resource| resource.amount != 0)
+                || options.first_port != 0
+                || options.extension_file().is_some()
+                || options.engine.is_some()
+                || tail.is_some();
 
         Self {
             is_service: specification.r#type() == pb::JobType::Service,

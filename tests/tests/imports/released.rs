@@ -11,7 +11,7 @@ use std::{
 };
 
 /// The folders of the crates that are checked.
-const CRATES: [&str; 16] = [
+const CRATES: [&str; 17] = [
     "core",
     "core/base",
     "core/election",

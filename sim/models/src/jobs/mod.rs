@@ -175,10 +175,10 @@ impl Jobs {
 
         match event {
             ProcessEvent::Terminated | ProcessEvent::Killed => {
-                stops::check_signal(judge, fleet, id, attempt, event)
+                stops::check_signal(judge, fleet, id, attempt, event);
             }
             ProcessEvent::CheckPassed | ProcessEvent::CheckFailed => {
-                stops::check_interval(judge, id, attempt)
+                stops::check_interval(judge, id, attempt);
             }
             ProcessEvent::Launched | ProcessEvent::Started | ProcessEvent::Exited(_) => {}
         }

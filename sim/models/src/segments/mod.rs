@@ -73,7 +73,7 @@ impl Segments {
                 }
                 CatalogChange::Load(id, it) => set(&mut catalog.loads, *id, it.clone()),
                 CatalogChange::Participant(id, is_live) => {
-                    set_member(&mut catalog.participants, *id, *is_live)
+                    set_member(&mut catalog.participants, *id, *is_live);
                 }
                 CatalogChange::Writer(id, it) => set_member(&mut catalog.writers, *id, it.is_some()),
                 CatalogChange::QueryNode(id, it) => set(&mut catalog.query_nodes, *id, *it),

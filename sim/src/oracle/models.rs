@@ -62,6 +62,12 @@ impl Reference {
         self.models = Some(Box::new(models));
     }
 
+    /// A cluster that is shut down for good promises nothing more.
+    #[cfg(madsim)]
+    pub(crate) fn stop_models(&mut self) {
+        self.models = None;
+    }
+
     pub(crate) fn observe(&mut self, ledger: &mut Ledger, observation: Observation) {
         if let Some(models) = &mut self.models {
             models.observe(Time(ledger.time), ledger, observation);

@@ -274,8 +274,11 @@ fn a_run_that_is_replaced_keeps_its_grace_period() {
                 jobs: world.state.overdue_cancels(ClusterTime(world.time)),
             });
 
-            // An executor kills an attempt that it is no longer told about.
-            let is_stopping = world.stops(executor).contains(&1);
+            // An executor kills a running attempt that it is no longer told about.
+            let running =
+                |it: pb::DesiredAttempt| pb::AttemptReport { attempt: it.attempt, ..Default::default() };
+            let reports = Vec::from_iter(world.state.desired(executor, &[]).into_iter().map(running));
+            let is_stopping = world.state.desired(executor, &reports).iter().any(|it| it.stop);
             assert_eq!(is_stopping, level == REPLACED_RUNS_LEVEL, "level {level}, failed: {has_failed}");
         }
     }

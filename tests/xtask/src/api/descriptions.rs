@@ -10,7 +10,7 @@ use std::{
 };
 
 /// The crates that programs of others are written against, each with its folder.
-pub(super) const LIBRARIES: [(&str, &str); 14] = [
+pub(super) const LIBRARIES: [(&str, &str); 15] = [
     ("quorate-proto", "proto"),
     ("quorate-base", "core/base"),
     ("quorate-raft", "core/raft"),
@@ -23,6 +23,7 @@ pub(super) const LIBRARIES: [(&str, &str); 14] = [
     ("quorate-net", "net"),
     ("quorate-worker", "net/worker"),
     ("quorate-scenario", "sim/scenario"),
+    ("quorate-models", "sim/models"),
     ("quorate-sim", "sim"),
     ("quorate-migration-sim", "sim/migration"),
 ];

@@ -62,7 +62,7 @@ impl Reference {
         self.models = Some(Box::new(models));
     }
 
-    /// A cluster that is shut down for good promises nothing more.
+    /// The last checks of a run kill masters and executors, which no plan explains.
     #[cfg(madsim)]
     pub(crate) fn stop_models(&mut self) {
         self.models = None;

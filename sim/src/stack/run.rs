@@ -184,6 +184,7 @@ async fn perform(simulation: impl FnOnce() -> Simulation, shared: &OnceLock<Arc<
     let last = simulation.clone();
     let finish = async move {
         last.settle(&mut client).await;
+        last.world().commits.reference.stop_models();
         let whole = {
             let world = last.world();
             world.ledger.violation.is_none() && world.excused.is_none()

@@ -137,8 +137,6 @@ impl Simulation {
 
     /// Opens every directory once more, as the next start of its master would.
     pub(super) async fn open_all(&self) {
-        self.world().commits.reference.stop_models();
-
         let masters = self.world().masters.len();
         for place in 0..masters {
             self.take_down(place, false).await;

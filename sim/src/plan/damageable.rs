@@ -79,7 +79,8 @@ mod tests {
     #[test]
     fn every_plan_and_every_part_of_it_leaves_a_majority_of_disks_intact() {
         let mut hit = 0;
-        for seed in 0..3_000 {
+        // Any seeds, and then only such as have a mixed plan.
+        for seed in (0..500).chain((500..5_000).map(|number| 10 * number)) {
             let mut plan = generate(seed, &Limits::default());
             let masters = plan.masters.founding();
             let all = Damageable::of(&plan);
@@ -95,7 +96,7 @@ mod tests {
             let some = Damageable::of(&plan);
             assert!(some.masters.is_subset(&all.masters), "seed {seed}");
         }
-        assert!(hit > 150, "only {hit} of 3,000 plans damage a disk");
+        assert!(hit > 1_000, "only {hit} of 5,000 plans damage a disk");
     }
 
     #[test]

@@ -49,7 +49,6 @@ mod settle;
 mod streams;
 mod tapes;
 mod tls;
-mod vector_store;
 mod workers;
 
 pub mod run;
@@ -60,7 +59,7 @@ use crate::{
     oracle::{Invariant, Ledger, ProcessRules},
     plan::{Action, CorePlan, Operation, Plan, RunPlan, ServiceStep, Settings},
     record::outcome::Sink,
-    workloads::{requests::RequestBuilder, segments::SharedRows, vector_store::Store},
+    workloads::{requests::RequestBuilder, segments::SharedRows},
 };
 use commits::Commits;
 use core::hash::Hasher;
@@ -129,8 +128,6 @@ struct World {
     history: History,
     /// The rows that clients write.
     rows: SharedRows,
-    /// The processes of the vector store.
-    store: Store,
     /// The tasks that really run.
     process_rules: ProcessRules,
     /// The machines of the masters.
@@ -312,7 +309,6 @@ impl Simulation {
             history: History::default(),
             process_rules: ProcessRules::default(),
             rows: SharedRows::default(),
-            store: Store::new(plan.seed),
             masters,
             executors,
             processes: BTreeMap::new(),

@@ -219,12 +219,7 @@ impl World {
         reply: &pb::ClientReply,
     ) {
         let Some(divergence) = self.masters[at].divergence else { return };
-        // It still says what it knows about itself, and where clients find the other masters.
-        let serves = is_stale_read(request)
-            && !matches!(
-                reply.body,
-                Some(Body::Refusal(_) | Body::Status(_) | Body::GetLeader(_) | Body::ListMembers(_)) | None
-            );
+        let serves = is_stale_read(request) && !matches!(reply.body, Some(Body::Refusal(_)) | None);
         self.ledger.check(Invariant::DoubterQuiet, !serves, || {
             format!("node {} takes no part ({divergence:?}), and answers {request:?}", at + 1)
         });

@@ -7,8 +7,6 @@
 
 mod participants;
 
-pub(crate) use participants::COLLECTION;
-
 pub use participants::Participants;
 
 use crate::{

@@ -47,7 +47,7 @@ pub enum Scope {
     Leadership,
     /// One master, its disk, or its links to the other masters.
     Master(u8),
-    /// The executor process on a machine ends or stands still, so the machine's tasks may be stopped.
+    /// The executor process on a machine ends or is paused, so the machine's tasks may be stopped.
     Executor(u8),
     /// A machine is slow, or its links are impaired. Its tasks must survive for as long as its lease does.
     Machine(u8),

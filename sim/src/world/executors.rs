@@ -407,7 +407,7 @@ impl World {
         }
         if let Some(Ask::Heartbeat(beat)) = &asked.request.body {
             let sent = self.executors[at].heartbeats_sent.remove(&key).unwrap_or_default();
-            // An agent that stands still may never read the answer.
+            // A paused agent may never read the answer.
             let is_acknowledged = self.executors[at].pauses == 0
                 && reply.is_some_and(|reply| matches!(reply.body, Some(Body::Heartbeat(_))));
             let executor = ExecutorId(beat.executor);

@@ -164,7 +164,7 @@ impl Ending<'_> {
         }
     }
 
-    /// Each failure counts once, and the task fails for good exactly when it reaches its limit.
+    /// Each failure counts once, and the task fails permanently exactly when it reaches its limit.
     fn check_count(
         &self,
         judge: &mut Judge<'_>,

@@ -105,6 +105,13 @@ pub const REPLACED_RUNS_LEVEL: u32 = 11;
 /// From this level on, a new `update.deadline` applies to the rolling update that is in progress.
 pub const UPDATED_DEADLINES_LEVEL: u32 = 11;
 
+/// From this level on, the search for missing replicas continues past segments that are already on every node with free
+/// memory.
+pub const COMPLETE_SEARCH_LEVEL: u32 = 11;
+
+/// From this level on, leader changes never move timestamps further ahead of the clock.
+pub const STEADY_TIMESTAMPS_LEVEL: u32 = 11;
+
 /// The newest feature level that shipped programs know.
 pub const SHIPPED_LEVEL: u32 = 11;
 

@@ -412,7 +412,8 @@ pub const SETTING_PREFIXES: usize = 16;
 pub const TIMESTAMPS: u32 = 1 << 18;
 /// How far ahead of the clock a leader may give out timestamps before it writes a higher bound, in milliseconds.
 pub const TIMESTAMP_WINDOW_MS: u64 = 3_000;
-/// How far a new leader writes the bound ahead of timestamps that are ahead of its clock already, in milliseconds.
+/// At feature level 10, how far a log entry raises the bound above a timestamp that is already ahead of the clock, in
+/// milliseconds.
 pub const TIMESTAMP_WINDOW_LEAST_MS: u64 = 250;
 
 /// Configurable limit on the operations in one transaction: (maximum, default). The maximum also limits the

@@ -7,10 +7,14 @@
 
 use crate::{
     fingerprint::Fingerprint,
-    limits::{TIMESTAMP_WINDOW_LEAST_MS, TIMESTAMP_WINDOW_MS},
+    limits::TIMESTAMP_WINDOW_MS,
     types::{Time, Timestamp},
 };
 use core::time::Duration;
+
+/// The window of a leader that has not led for any time yet, in milliseconds. It holds the largest request, and no leader
+/// change is faster.
+const FIRST_WINDOW_MS: u64 = 2;
 
 /// What a leader knows of the timestamps that were given.
 #[derive(Clone, Copy, Debug, Default)]
@@ -82,8 +86,9 @@ impl Timestamps {
         let left = bound.unix_ms().saturating_sub(now);
 
         // The next leader begins at the bound. So a window beyond that of the clock is earned only by leading for a while, or each
-        // change of leader would push the timestamps further ahead.
-        let earned = (TIMESTAMP_WINDOW_LEAST_MS + self.led_ms / 4).min(TIMESTAMP_WINDOW_MS);
+        // change of leader would push the timestamps further ahead. Timestamps advance at half speed and the window grows at a
+        // quarter, so the bound never gains on the clock. A restore relies on that.
+        let earned = (FIRST_WINDOW_MS + self.led_ms / 4).min(TIMESTAMP_WINDOW_MS);
         let until = wall_ms.saturating_add(TIMESTAMP_WINDOW_MS).max(now.saturating_add(earned));
         (self.wanted && left < (until - now) / 2).then_some(until)
     }
@@ -158,15 +163,24 @@ mod tests {
 
     #[test]
     fn changes_of_the_leader_do_not_push_the_timestamps_ahead() {
-        let mut bound = Timestamp::at_ms(WALL + TIMESTAMP_WINDOW_MS);
+        for ahead_ms in [TIMESTAMP_WINDOW_MS, TIMESTAMP_WINDOW_MS + 1, 60_000] {
+            for term_ms in [10, 30, 200, 1_000, 5_000] {
+                let mut bound = Timestamp::at_ms(WALL + ahead_ms);
 
-        for second in 0..100 {
-            let mut given = Timestamps::after(bound);
-            for ms in (1_000 * second..1_000 * (second + 1)).step_by(10) {
-                given.pass(Time(0) + Duration::from_millis(ms));
-                let _first = given.allocate(WALL + ms, bound, 1);
-                bound = given.due(WALL + ms, bound).map_or(bound, Timestamp::at_ms);
-                assert!(bound.unix_ms() - (WALL + ms) <= 4_000, "{bound:?} after {ms} ms");
+                for term in 1..50 {
+                    let mut given = Timestamps::after(bound);
+                    let mut allocated = None;
+                    for ms in (term_ms * term..term_ms * (term + 1)).step_by(2) {
+                        given.pass(Time(0) + Duration::from_millis(ms));
+                        allocated = allocated.or(given.allocate(WALL + ms, bound, 1));
+                        bound = given.due(WALL + ms, bound).map_or(bound, Timestamp::at_ms);
+                        assert!(
+                            bound.unix_ms() <= WALL + ms + ahead_ms,
+                            "{ahead_ms} ms ahead, terms of {term_ms} ms"
+                        );
+                    }
+                    assert!(allocated.is_some(), "{ahead_ms} ms ahead, terms of {term_ms} ms");
+                }
             }
         }
     }
@@ -176,7 +190,7 @@ mod tests {
         let bound = Timestamp::at_ms(WALL);
         let mut given = Timestamps::after(bound);
         assert_eq!(given.allocate(0, bound, 1), None);
-        assert_eq!(given.due(0, bound), Some(WALL + TIMESTAMP_WINDOW_LEAST_MS));
+        assert_eq!(given.due(0, bound), Some(WALL + FIRST_WINDOW_MS));
 
         given.pass(Time(0));
         given.pass(Time(0) + Duration::from_secs(20));

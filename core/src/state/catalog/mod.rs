@@ -36,7 +36,7 @@ use super::{
 };
 use crate::{
     command::{LogCommand, Purpose},
-    level::{TICKS_LEVEL, TIMESTAMPS_LEVEL, V2_LEVEL},
+    level::{COMPLETE_SEARCH_LEVEL, TICKS_LEVEL, TIMESTAMPS_LEVEL, V2_LEVEL},
     query::Query,
     refuse::precondition,
     types::{ClusterTime, ParticipantId, Timestamp},
@@ -211,6 +211,9 @@ impl Feature for Tables {
     fn leave_level(&mut self, txn: &mut ApplyTxn<'_>, level: u32) {
         let txn = &mut txn.with(self);
 
+        if level == COMPLETE_SEARCH_LEVEL {
+            places::forget_position(txn);
+        }
         if level == V2_LEVEL {
             channels::forget(txn);
             places::forget(txn);

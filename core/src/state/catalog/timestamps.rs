@@ -3,7 +3,7 @@
 
 use super::{Tables, Txn};
 use crate::{
-    level::{TIMESTAMPS_LEVEL, V2_LEVEL},
+    level::{STEADY_TIMESTAMPS_LEVEL, TIMESTAMPS_LEVEL, V2_LEVEL},
     limits::{TIMESTAMP_WINDOW_LEAST_MS, TIMESTAMP_WINDOW_MS},
     state::records::{Record, Stamp, Stored},
     types::Timestamp,
@@ -37,7 +37,8 @@ pub(crate) fn cover(txn: &mut Txn<'_>, used: Timestamp) {
 
     // Each leader begins at the bound. With a whole window above that, each change of leader would push the timestamps ahead.
     let whole = used.unix_ms().saturating_add(TIMESTAMP_WINDOW_MS);
-    let least = used.unix_ms().saturating_add(TIMESTAMP_WINDOW_LEAST_MS);
+    let margin_ms = if txn.level() >= STEADY_TIMESTAMPS_LEVEL { 1 } else { TIMESTAMP_WINDOW_LEAST_MS };
+    let least = used.unix_ms().saturating_add(margin_ms);
     let by_clock = txn.wall_ms.saturating_add(TIMESTAMP_WINDOW_MS).clamp(least, whole);
     raise(txn, if txn.level() >= V2_LEVEL { by_clock } else { whole });
 }

@@ -5,7 +5,12 @@ use super::{
     catalog::{at, refused},
     channels::LATE,
 };
-use crate::{level::V2_LEVEL, limits::HANDED_OVER_SEGMENTS, routes::Routes, types::ParticipantId};
+use crate::{
+    level::{COMPLETE_SEARCH_LEVEL, V2_LEVEL},
+    limits::HANDED_OVER_SEGMENTS,
+    routes::Routes,
+    types::ParticipantId,
+};
 use pb::{
     ParticipantRole::{QueryNode, Writer},
     RefusalCode::{Invalid, NotFound, Precondition},
@@ -451,4 +456,35 @@ fn a_dropped_collection_becomes_garbage_and_a_downgrade_waits_for_all_that_it_wo
         store.world.added(v2::ListGarbageRequest::default()).garbage.iter().map(|it| it.segment).collect();
     store.world.added(message!(v2::ForgetGarbageRequest { segments: segments }));
     assert!(matches!(store.world.holds_level_9(), Body::HoldLevel(_)));
+}
+
+#[test]
+fn a_missing_replica_is_placed_behind_any_number_of_segments_that_cannot_get_theirs() {
+    for blocked in [1, 15, 16, 17, 40, 300] {
+        for level in [V2_LEVEL, COMPLETE_SEARCH_LEVEL] {
+            let mut world = World::at_level(level);
+            let collection = world.photos();
+            world.join(Writer, 0);
+            let mut store = Store { world, collection, routes: Routes::new("photos".into()) };
+
+            // A large node is filled with all segments but the last, which fills a small node.
+            let ids = Vec::from_iter((0..blocked + 2).map(|_| store.flush().0));
+            let large = store.world.join(QueryNode, (blocked + 1) * FULL);
+            store.world.added(load(2, ""));
+            store.obey();
+            let small = store.world.join(QueryNode, FULL);
+            store.obey();
+            assert_eq!(store.nodes(), [(large, blocked + 1), (small, 1)].into());
+
+            // Only the last segment can use the memory that this frees.
+            store.world.added(message!(v2::DeleteSegmentRequest { id: ids[0] }));
+            store.obey();
+            let is_placed = store.routes().0[&ids[ids.len() - 1]].len() == 2;
+            assert_eq!(
+                is_placed,
+                level == COMPLETE_SEARCH_LEVEL || blocked < 16,
+                "{blocked} at level {level}"
+            );
+        }
+    }
 }

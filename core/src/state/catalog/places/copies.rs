@@ -57,11 +57,24 @@ pub(crate) fn flushed(txn: &mut Txn<'_>, segment: &Segment, is_served: bool) -> 
     hands_over
 }
 
+fn has_memory_for(tables: &Tables, id: ParticipantId, place: &v2::Place) -> bool {
+    let used = tables.places.usage(id).bytes.saturating_add(place.memory_bytes);
+    tables.places.node(id).is_some_and(|node| used <= node.memory_bytes)
+}
+
 /// Whether a node can take a copy: it has none, and has room.
 fn can_take(tables: &Tables, id: ParticipantId, place: &v2::Place) -> bool {
-    let used = tables.places.usage(id).bytes.saturating_add(place.memory_bytes);
-    let has_room = tables.places.node(id).is_some_and(|node| used <= node.memory_bytes);
-    has_room && place.copies.iter().all(|copy| copy.node != id.0)
+    has_memory_for(tables, id, place) && place.copies.iter().all(|copy| copy.node != id.0)
+}
+
+/// For a segment that no node can take: whether a segment of its size with replicas on other nodes would fit. That is the
+/// case if one of the nodes that already hold this one has free memory.
+pub(super) fn others_may_fit_instead(tables: &Tables, place: &v2::Place) -> bool {
+    let nodes = tenant_nodes(tables, place).map_or(tables.places.by_fill.len(), <[u64]>::len);
+    let mut holders = place.copies.iter().map(|copy| ParticipantId(copy.node));
+
+    nodes > staying(place) as usize
+        && holders.any(|id| tables.places.fill_of(id).is_some() && has_memory_for(tables, id, place))
 }
 
 /// The nodes to which a place is bound, if its collection belongs to a tenant.

@@ -26,5 +26,5 @@ pub(crate) use endings::{delete, end, forget_garbage, replace};
 pub(crate) use requests::{
     discharge, drain, drop_load, drop_tenant, enlist, forget, load, release, report, restore,
 };
-pub(crate) use search::{is_due, search};
+pub(crate) use search::{forget_position, is_due, search};
 pub(crate) use table::Table;

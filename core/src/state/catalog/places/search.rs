@@ -7,10 +7,14 @@ use super::{
         states::replica::Event,
         table::{ALL_SEGMENTS, beside},
     },
-    copies::{add_copy, choose_node, fill_up, handle_on, new_place, save, tenant_nodes, vacate, wake},
-    table::{Table, fill, staying},
+    copies::{
+        add_copy, choose_node, fill_up, handle_on, new_place, others_may_fit_instead, save, tenant_nodes,
+        vacate, wake,
+    },
+    table::{Lacking, Table, fill, staying},
 };
 use crate::{
+    level::COMPLETE_SEARCH_LEVEL,
     limits::{BALANCING_LOADS, IMBALANCE_PERCENT, PLACED_SEGMENTS, piece},
     mark::{self, CodePath},
     types::{CollectionId, ParticipantId, SegmentId},
@@ -21,7 +25,7 @@ use quorate_proto::{
     v2::{self, CopyState},
 };
 
-/// After so many segments of a collection that find no room, its larger ones are not tried.
+/// After this many segments of a collection fit nowhere, the search checks whether larger ones are worth trying.
 const MISSES: usize = 16;
 /// So many of the fullest nodes, and of the oldest and newest segments of each, are looked at for one move.
 const CANDIDATES: usize = 8;
@@ -150,11 +154,13 @@ fn go_on(txn: &mut Txn<'_>, most: usize) -> usize {
         }
     }
 
-    let from = (search.copies, CollectionId(search.collection), 0, SegmentId(0));
-    if let Some(&(copies, collection, ..)) = table.lacking.get_next(&from) {
-        let (spent, is_through) = place_lacking(txn, (copies, collection), most);
+    let from =
+        (search.copies, CollectionId(search.collection), search.from_bytes, SegmentId(search.from_segment));
+    if let Some(&first @ (copies, collection, ..)) = table.lacking.get_next(&from) {
+        let (spent, rest) = place_lacking(txn, first, most);
         search.copies = copies;
-        search.collection = collection.0 + u64::from(is_through);
+        search.collection = collection.0 + u64::from(rest.is_none());
+        (search.from_bytes, search.from_segment) = rest.unwrap_or_default();
         txn.put(&(), search);
         return spent;
     }
@@ -169,29 +175,45 @@ fn go_on(txn: &mut Txn<'_>, most: usize) -> usize {
     1
 }
 
-/// Looks for room for the segments of a collection that have so many copies. Returns how many it has tried, and whether no more of
-/// them can be placed.
-fn place_lacking(txn: &mut Txn<'_>, (copies, collection): (u32, CollectionId), most: usize) -> (usize, bool) {
-    let all = (copies, collection, 0, SegmentId(0))..=(copies, collection, u64::MAX, SegmentId(u64::MAX));
-    let ids: Vec<SegmentId> =
-        txn.tables().places.lacking.range(all).map(|(.., id)| *id).take(most + MISSES).collect();
+/// Looks for memory for `first`, and for the larger segments of its collection that have as many replicas. Returns how
+/// many it has tried, and the size and ID at which to continue if more of them may fit.
+fn place_lacking(txn: &mut Txn<'_>, first: Lacking, most: usize) -> (usize, Option<(u64, u64)>) {
+    let last = (first.0, first.1, u64::MAX, SegmentId(u64::MAX));
+    let lacking =
+        Vec::from_iter(txn.tables().places.lacking.range(first..=last).copied().take(most + MISSES));
     let mut placed = 0;
     let mut missed = 0;
 
-    for id in ids {
+    for (.., bytes, id) in lacking {
         let Some(mut place) = txn.tables().places.place(id).cloned() else { continue };
-        if fill_up(txn, &mut place) {
+        let others_may_fit = if fill_up(txn, &mut place) {
             save(txn, place);
             placed += 1;
+            false
         } else {
             missed += 1;
-        }
+            missed == MISSES && others_may_fit_instead(txn.tables(), &place)
+        };
 
         if placed == most || missed == MISSES {
-            break;
+            let rest = if txn.level() >= COMPLETE_SEARCH_LEVEL {
+                (placed == most || others_may_fit).then_some((bytes, id.next().0))
+            } else {
+                (placed == most).then_some((0, 0))
+            };
+            return (placed + missed, rest);
         }
     }
-    (placed + missed, placed < most)
+    (placed + missed, None)
+}
+
+/// Clears the position within a collection, before a downgrade to a level whose programs do not know it.
+pub(crate) fn forget_position(txn: &mut Txn<'_>) {
+    let mut search = txn.tables().places.search;
+    if (search.from_bytes, search.from_segment) != (0, 0) {
+        (search.from_bytes, search.from_segment) = (0, 0);
+        txn.put(&(), search);
+    }
 }
 
 /// A segment to move from a full node to an empty one. The move leaves both emptier than the full one was, so none is undone.

@@ -32,8 +32,7 @@ pub(crate) struct Table {
 
     pub(super) all: OrdMap<SegmentId, Arc<v2::Place>>,
     pub(super) by_node: OrdSet<(ParticipantId, CopyState, SegmentId)>,
-    /// The places that lack copies, by how many they have, their collection, and their size.
-    pub(super) lacking: BoxedSet<(u32, CollectionId, u64, SegmentId)>,
+    pub(super) lacking: BoxedSet<Lacking>,
     /// The places that readers know of, by the last change of their route.
     pub(super) by_change: OrdSet<(CollectionId, u64, SegmentId)>,
     pub(super) garbage: BoxedSet<SegmentId>,
@@ -54,6 +53,9 @@ pub(crate) struct Table {
     pub(super) tenant_nodes: BoxedMap<String, v2::TenantNodes>,
     pub(super) search: v2::PlaceSearch,
 }
+
+/// A segment that lacks replicas: how many it has, its collection, its size, and its ID.
+pub(super) type Lacking = (u32, CollectionId, u64, SegmentId);
 
 /// Whether a copy counts towards the replicas of its segment.
 fn stays(copy: &v2::Copy) -> bool {

@@ -1,6 +1,9 @@
 //! Planted bugs: which of them is planted in the runs of this thread. Made by `cargo planted`, as are the places that ask.
 
-use core::cell::{Cell, RefCell};
+use core::{
+    cell::{Cell, RefCell},
+    sync::atomic::{AtomicBool, Ordering},
+};
 
 /// A bug that can be planted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -46,6 +49,25 @@ impl Bug {
     pub fn files(self) -> &'static [&'static str] {
         TABLE[usize::from(self.0)].files
     }
+
+    /// Whether any thread has called [`reached`] for it.
+    #[must_use]
+    pub fn was_reached(self) -> bool {
+        REACHED[usize::from(self.0)].load(Ordering::Relaxed)
+    }
+}
+
+static REACHED: [AtomicBool; ALL.len()] = [const { AtomicBool::new(false) }; ALL.len()];
+
+/// Records that the code of a mutant has run, whether or not the mutant would change its result. Always returns `true`.
+#[must_use]
+#[inline]
+pub fn reached(number: u16) -> bool {
+    let flag = &REACHED[usize::from(number)];
+    if !flag.load(Ordering::Relaxed) {
+        flag.store(true, Ordering::Relaxed);
+    }
+    true
 }
 
 /// Nobody has said yet which bug is planted in this thread.

@@ -111,6 +111,11 @@ pub(crate) fn switch(file: &str, number: usize) -> String {
     format!("{}::bug::planted({number})", crate_of_switch(file))
 }
 
+/// The expression with which a file records that the code of this mutant has run.
+pub(crate) fn probe(file: &str, number: usize) -> String {
+    format!("{}::bug::reached({number})", crate_of_switch(file))
+}
+
 /// The crate through which a file reaches the switch.
 fn crate_of_switch(file: &str) -> &'static str {
     if file.starts_with("core/base/") {

@@ -49,6 +49,11 @@ mod none {
             match self {}
         }
 
+        /// Whether its code has run.
+        pub(crate) const fn was_reached(self) -> bool {
+            match self {}
+        }
+
         /// The files that it changes.
         pub(crate) const fn files(self) -> &'static [&'static str] {
             match self {}

@@ -99,7 +99,11 @@ fn score_and_print(args: &MutantArgs, search: &Search, mutant: Bug) -> anyhow::R
 
     let mut child = Command::new(std::env::current_exe().context("cannot find this program")?);
     child.arg("run-mutant").args(args.limits.text().split_whitespace()).arg(mutant.key());
-    let verdict = score(search, seeds, child).with_context(|| mutant.key())?;
+    let verdict = match seeds {
+        [] if mutant.was_reached() => Verdict::Inert,
+        [] => Verdict::Unreached,
+        _ => score(search, seeds, child).with_context(|| mutant.key())?,
+    };
 
     if args.output == Format::Json {
         let mut line = serde_json::to_value(&verdict)?;
@@ -113,6 +117,7 @@ fn score_and_print(args: &MutantArgs, search: &Search, mutant: Bug) -> anyhow::R
             Verdict::Caught { seed, by } => ("caught", format!("seed {seed}: {by}")),
             Verdict::Missed { seed } => ("MISSED", format!("seed {seed} differs; {}", mutant.text())),
             Verdict::Invisible => ("invisible", mutant.text().to_owned()),
+            Verdict::Inert => ("inert", mutant.text().to_owned()),
             Verdict::Unreached => ("UNREACHED", mutant.text().to_owned()),
         };
         println!("{word:<9}  {}  reached by {}\n           {detail}", mutant.key(), reaching.len());
@@ -125,11 +130,13 @@ fn print_score(verdicts: &[Verdict], format: Format) {
     let caught = count(|it| matches!(it, Verdict::Caught { .. }));
     let missed = count(|it| matches!(it, Verdict::Missed { .. }));
     let invisible = count(|it| *it == Verdict::Invisible);
+    let inert = count(|it| *it == Verdict::Inert);
     let unreached = count(|it| *it == Verdict::Unreached);
 
     if format == Format::Json {
         let score = json!({
-            "event": "score", "caught": caught, "missed": missed, "invisible": invisible, "unreached": unreached,
+            "event": "score", "caught": caught, "missed": missed, "invisible": invisible, "inert": inert,
+            "unreached": unreached,
         });
         return println!("{score}");
     }
@@ -137,6 +144,7 @@ fn print_score(verdicts: &[Verdict], format: Format) {
     println!("\n{caught:>5}  caught");
     println!("{missed:>5}  changed what users see, but passed");
     println!("{invisible:>5}  changed nothing visible");
+    println!("{inert:>5}  were reached, but never changed a value");
     println!("{unreached:>5}  never reached\n");
     println!("reached: {} of {}", verdicts.len() - unreached, verdicts.len());
     println!("caught: {caught} of the {} that were caught or visible", caught + missed);

@@ -34,7 +34,9 @@ pub(crate) enum Verdict {
     Missed { seed: u64 },
     /// All seeds pass, and users see what they see without the mutant.
     Invisible,
-    /// In no seed does the mutant change a value or skip a statement.
+    /// The code runs, but in no seed does the mutant change its value.
+    Inert,
+    /// No seed runs the code.
     Unreached,
 }
 
@@ -47,10 +49,6 @@ struct SeedResult {
 
 /// Runs these seeds with a mutant. `child`: the command that calls [`run_in_child`], without the seeds.
 pub(crate) fn score(search: &Search, seeds: &[u64], mut child: Command) -> anyhow::Result<Verdict> {
-    if seeds.is_empty() {
-        return Ok(Verdict::Unreached);
-    }
-
     child.args(seeds.iter().map(u64::to_string)).stdin(Stdio::null());
     let output = child.output().context("cannot start the process for a mutant")?;
     let signal = output.status.signal();

@@ -158,7 +158,8 @@ fn mutated_files(root: &Path, sample: &[Mutant]) -> Result<BTreeMap<PathBuf, Str
             Some(source) => source,
             None => copy::read(root, Path::new(file))?,
         };
-        source.replace_range(site.range.clone(), &site.new.replace("BUG", &copy::switch(file, number)));
+        let new = site.new.replace("BUG", &copy::switch(file, number));
+        source.replace_range(site.range.clone(), &new.replace("$REACHED", &copy::probe(file, number)));
         files.insert(PathBuf::from(file), source);
     }
     Ok(files)

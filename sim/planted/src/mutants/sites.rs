@@ -1,7 +1,8 @@
 //! Finds the places in a source file where a small mechanical change can be made.
 //!
 //! Each change depends on the switch `BUG`, which is asked only when the change would alter a value or skip a
-//! statement. A seed that never asks therefore cannot be affected by the mutant.
+//! statement. A seed that never asks therefore cannot be affected by the mutant. `$REACHED` is always true, and
+//! records that a condition was evaluated at all.
 
 use std::ops::{Range, RangeInclusive};
 use syn::{
@@ -104,13 +105,17 @@ impl<'a> Finder<'a> {
 
     fn make_false(&mut self, condition: &Expr) {
         let text = self.text(condition);
-        let new = if binds(condition) { format!("{text} && !BUG") } else { format!("(({text}) && !BUG)") };
+        let new = if binds(condition) {
+            format!("$REACHED && {text} && !BUG")
+        } else {
+            format!("($REACHED && ({text}) && !BUG)")
+        };
         self.add(Kind::False, condition, new);
     }
 
     fn make_true(&mut self, condition: &Expr) {
         if !binds(condition) {
-            self.add(Kind::True, condition, format!("(({}) || BUG)", self.text(condition)));
+            self.add(Kind::True, condition, format!("($REACHED && ({}) || BUG)", self.text(condition)));
         }
     }
 
@@ -121,7 +126,7 @@ impl<'a> Finder<'a> {
 
         let (left, right) = (self.text(&comparison.left), self.text(&comparison.right));
         let new = format!(
-            "(match (&({left}),{line_ends} &({right})) {{ (l, r) => (*l {operator} *r) != (*l == *r && BUG) }})"
+            "(match (&({left}),{line_ends} &({right})) {{ (l, r) => (*l {operator} *r) != ($REACHED && *l == *r && BUG) }})"
         );
         self.add(Kind::Boundary, comparison, new);
     }
@@ -214,7 +219,7 @@ impl<'ast> Visit<'ast> for Finder<'_> {
             BinOp::Or(_) => parts.for_each(|part| self.make_false(part)),
             BinOp::Lt(_) | BinOp::Le(_) | BinOp::Gt(_) | BinOp::Ge(_) => self.move_boundary(binary),
             BinOp::Eq(_) | BinOp::Ne(_) => {
-                self.add(Kind::True, binary, format!("(({}) || BUG)", self.text(binary)));
+                self.add(Kind::True, binary, format!("($REACHED && ({}) || BUG)", self.text(binary)));
             }
             _ => {}
         }
@@ -228,7 +233,7 @@ mod tests {
 
     fn changes(body: &str) -> Vec<String> {
         let sites = find(&format!("fn f() {{ {body} }}")).unwrap();
-        sites.into_iter().map(|site| site.new).collect()
+        sites.into_iter().map(|site| site.new.replace("$REACHED && ", "")).collect()
     }
 
     #[test]

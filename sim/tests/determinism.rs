@@ -2,7 +2,7 @@
 
 use quorate_sim::{
     plan::{Limits, Plan, generate},
-    run::{Job, run, run_plan},
+    run::{Job, Level, run, run_plan},
 };
 use std::process::Command;
 
@@ -55,7 +55,7 @@ fn another_process_gives_the_same_hash() {
             .args(["hash", &seed.to_string(), "--duration", "3..6"])
             .output()
             .unwrap();
-        let here = run_plan(&generate(seed, &limits()), true, None);
+        let here = Level::Core.execute(&Level::Core.plan_of(seed, &limits()), true, None);
         assert_eq!(
             String::from_utf8_lossy(&output.stdout).trim(),
             format!("{:016x}", here.hash),

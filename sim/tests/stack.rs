@@ -18,11 +18,6 @@ fn job(seeds: core::ops::Range<u64>, faults: bool) -> Job {
     Job { level: Level::Stack, limits, ..Job::new(seeds, 2) }
 }
 
-/// A mixed plan without the clients of the services.
-fn mixed(number: u64, limits: &Limits) -> Plan {
-    generate(10 * number, limits)
-}
-
 /// The kinds of faults in the plans of these seeds that always take effect.
 fn planned_kinds(seeds: core::ops::Range<u64>) -> BTreeSet<&'static str> {
     let limits = job(seeds.clone(), true).limits;
@@ -250,7 +245,7 @@ fn a_seed_is_the_same_twice_on_any_number_of_threads_and_on_its_tapes() {
 fn machines_outside_the_core_stay_broken_and_an_unavoidable_stall_is_excused() {
     let limits = Limits { duration_min_ms: 4_000, duration_max_ms: 4_000, faults: true };
     let of_three = |plan: &Plan| plan.masters.clocks.len() == 3 && plan.executors.clocks.len() > 1;
-    let mut plan = (0..).map(|seed| mixed(seed, &limits)).find(of_three).unwrap();
+    let mut plan = (0..).map(|seed| generate(seed, &limits)).find(of_three).unwrap();
     let down = |master, at_ms| Fault { at_ms, for_ms: 60_000, kind: FaultKind::Crash { master } };
     let paused = Fault { at_ms: 3_000, for_ms: 60_000, kind: FaultKind::MachineFreeze { executor: 1 } };
     plan.left_out = vec![];
@@ -292,8 +287,9 @@ mod planted {
         ] {
             plant(Some(Bug::named(bug).unwrap()));
             let limits = Limits { duration_min_ms: 10_000, duration_max_ms: 15_000, faults: true };
-            let mut rules = (0..40)
-                .filter_map(|seed| Some(Level::Stack.run(&mixed(seed, &limits), true, None).violation?.rule));
+            let mut rules = (0..40).filter_map(|seed| {
+                Some(Level::Stack.run(&generate(seed, &limits), true, None).violation?.rule)
+            });
             assert!(rules.any(|broken| broken == rule), "{bug}");
         }
         plant(None);
@@ -304,7 +300,7 @@ mod planted {
     fn a_failing_plan_is_made_small_and_leaves_its_plan_and_its_log() {
         plant(Some(Bug::named("net-done-before-write").unwrap()));
         let limits = Limits { duration_min_ms: 3_000, duration_max_ms: 5_000, faults: true };
-        let mut plans = (0..200).map(|seed| mixed(seed, &limits));
+        let mut plans = (0..200).map(|seed| generate(seed, &limits));
         let plan = plans.find(|plan| Level::Stack.run(plan, true, None).violation.is_some()).unwrap();
         let root = std::env::temp_dir().join(format!("quorate-stack-{}", std::process::id()));
         let options =

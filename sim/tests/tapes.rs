@@ -17,8 +17,8 @@ fn limits() -> Limits {
 
 #[test]
 #[cfg_attr(debug_assertions, ignore = "needs an optimised build: cargo xtask sim")]
-fn tapes_of_two_hundred_seeds_give_the_same_outputs() {
-    let job = Job { check_tapes: true, limits: limits(), ..Job::new(0..200, 2) };
+fn tapes_of_many_seeds_give_the_same_outputs() {
+    let job = Job { check_tapes: true, limits: limits(), ..Job::new(0..240, 2) };
     let summary = run(&job, |_| ());
     assert!(summary.clean(), "{:?} {:?}", summary.tapes_differ, summary.failures);
     let (tapes, inputs) = summary.tapes;

@@ -250,7 +250,9 @@ fn the_models_see_the_replicated_state_only_through_its_status() {
     assert!(models.len() > 4, "the models are not found");
 
     for path in models {
-        for inside in ["state::", "command::", "ClusterTime"] {
+        // The model of the API compares requests with records, so it must see both.
+        let is_api = path.parent().is_some_and(|folder| folder.ends_with("api"));
+        for inside in if is_api { &["ClusterTime"][..] } else { &["state::", "command::", "ClusterTime"] } {
             assert!(!code(&path).contains(inside), "{} uses {inside}", path.display());
         }
     }

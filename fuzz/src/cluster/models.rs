@@ -7,7 +7,7 @@ use super::{World, executor::name_of, master::lease_times};
 use quorate_core::{
     codec,
     level::SHIPPED_LEVEL,
-    limits::JOBS_KEPT,
+    limits::{HEARTBEAT_SPECIFICATIONS, JOBS_KEPT},
     state::{ApplyContext, State},
     types::{Index, Time},
 };
@@ -41,6 +41,7 @@ impl Observer {
         let mut settings = Settings::default();
         settings.machines = (0..executors).map(name_of).collect();
         (settings.lease, settings.grace, settings.kill) = (lease.ttl, lease.grace, lease.kill);
+        settings.concurrent_starts = HEARTBEAT_SPECIFICATIONS;
         settings.kept_jobs = JOBS_KEPT;
 
         let mut models = Models::new(settings);

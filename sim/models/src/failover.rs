@@ -2,7 +2,7 @@
 
 use crate::{
     judge::{Judge, Promise},
-    observation::Settings,
+    observation::{Scope, Settings},
     status::{Accepted, Commit, ExecutorStatus},
 };
 use core::time::Duration;
@@ -93,7 +93,12 @@ impl Failover {
 
     /// Since when the machine of an executor has been calm, and has held the lease of this registration.
     pub(crate) fn calm_of(&self, judge: &Judge<'_>, executor: ExecutorId) -> Time {
-        let machine = self.registration(executor).and_then(|it| it.machine);
+        // If the executor's process has ended, its successor may be refused, and then never replaces this registration.
+        let has_renewed = |it: &&Registration| {
+            it.machine
+                .is_some_and(|machine| it.renewal_sent >= judge.calm.undisturbed(Scope::Executor(machine)))
+        };
+        let machine = self.registration(executor).filter(has_renewed).and_then(|it| it.machine);
         match machine.and_then(|machine| Some((machine, self.leases.get(&machine)?))) {
             Some((machine, lease)) if lease.executor == Some(executor) && judge.now < lease.valid_until => {
                 let has_rival =

@@ -34,6 +34,7 @@ pub enum Promise {
     Backoff,
     OutcomeJustified,
     OutcomePrompt,
+    TimeLimited,
     RollbackJustified,
     RolloutPrompt,
 
@@ -44,6 +45,11 @@ pub enum Promise {
     ReplicaPlaced,
     ChannelKept,
     ChannelOwned,
+
+    // The API.
+    RequestEffective,
+    RejectionJustified,
+    SummaryTrue,
 }
 
 /// Receives the result of each check.
@@ -76,12 +82,27 @@ impl Judge<'_> {
         (since, allowed): (Time, Duration),
         message: impl Fn() -> String,
     ) {
-        if calm > self.now {
+        self.check_wait(promise, since.max(calm), self.longest(allowed) + self.reaction_time(), message);
+    }
+
+    /// Like [`check_deadline`](Self::check_deadline), for a decision for which the masters need no executor.
+    pub(crate) fn check_masters_deadline(
+        &mut self,
+        promise: Promise,
+        (since, allowed): (Time, Duration),
+        message: impl Fn() -> String,
+    ) {
+        let longest = self.longest(allowed) + 3 * self.commit_time();
+        self.check_wait(promise, since.max(self.calm.of_masters()), longest, message);
+    }
+
+    fn check_wait(&mut self, promise: Promise, since: Time, longest: Duration, message: impl Fn() -> String) {
+        if since > self.now {
             return;
         }
 
-        let waited = self.now.since(since.max(calm));
-        let is_kept = waited <= self.longest(allowed) + self.reaction_time();
+        let waited = self.now.since(since);
+        let is_kept = waited <= longest;
         self.check(promise, is_kept, || format!("{}, after {} ms of calm", message(), waited.as_millis()));
     }
 

@@ -1,4 +1,4 @@
-//! Black-box models of what Quorate promises about elections, jobs, failover and segments.
+//! Black-box models of what Quorate promises about elections, jobs, failover, segments and its API.
 //!
 //! A model knows what an operator with a perfect clock could know: the settings, the injected faults, the
 //! accepted requests, the status that the API reports, and the processes that really run. It never sees the
@@ -12,6 +12,7 @@
 //!
 //! A driver passes each [`Observation`] and each committed log entry to [`Models`].
 
+mod api;
 mod calm;
 mod election;
 mod failover;
@@ -26,6 +27,7 @@ mod tests;
 pub use judge::{Promise, Verdicts};
 pub use observation::{Exit, Observation, ProcessEvent, Scope, Settings};
 
+use api::Api;
 use calm::Calm;
 use core::time::Duration;
 use election::Election;
@@ -53,6 +55,7 @@ pub struct Models {
     failover: Failover,
     jobs: Jobs,
     segments: Segments,
+    api: Api,
     /// When a leader's log first reached each of these indexes, for the entries that are not committed yet.
     proposed: BTreeMap<Index, Time>,
     next_deadline_check: Time,
@@ -72,6 +75,7 @@ impl Models {
             failover: Failover::default(),
             jobs: Jobs::default(),
             segments: Segments::default(),
+            api: Api::default(),
             proposed: BTreeMap::new(),
             next_deadline_check: Time(0),
             level: 0,
@@ -141,6 +145,7 @@ impl Models {
             // The signals for a drain's deadline may still be on their way when the drain is lifted.
             self.jobs.note_stop_causes(judge, &self.failover);
         }
+        self.api.committed(judge, state, command, &outcome.reply);
         self.failover.committed(judge, &commit);
         self.segments.committed(judge, &commit);
         self.jobs.committed(judge, &self.failover, commit);

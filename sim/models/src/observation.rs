@@ -33,6 +33,8 @@ pub struct Settings {
     pub round_trip: Duration,
     /// How far any clock may drift from true time, in parts per million.
     pub drift_ppm: u32,
+    /// The number of tasks that an executor is told to start before the first of them has started.
+    pub concurrent_starts: usize,
     /// The number of jobs above which the masters may delete ended jobs early.
     pub kept_jobs: usize,
 }

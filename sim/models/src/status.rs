@@ -1,7 +1,7 @@
 //! Turns a committed log entry into what a user can know about it: the request that was accepted, and the new
 //! status of each object that has changed.
 //!
-//! This is the only module that reads the replicated state. It leaves out the deadlines that the product has
+//! Apart from `api`, this is the only module that reads the replicated state. It leaves out the deadlines that the product has
 //! computed for jobs, tasks and executors, so that no model can rely on them.
 
 use core::time::Duration;

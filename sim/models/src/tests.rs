@@ -60,6 +60,7 @@ impl Cluster {
             executor_heartbeat: Duration::from_millis(HEARTBEAT_MS),
             lease: Duration::from_millis(LEASE_MS),
             grace: Duration::from_millis(GRACE_MS),
+            concurrent_starts: 64,
             kept_jobs: 10,
             ..Settings::default()
         };
@@ -135,17 +136,21 @@ impl Cluster {
     }
 
     fn commit(&mut self, command: LogCommand) -> Reply {
+        let reply = self.commit_instead(&command, command.clone());
+        assert!(!matches!(reply, Reply::Refusal(_)), "{command:?} gets {reply:?}");
+        reply
+    }
+
+    /// The client has sent `command`, and the state machine acts as if it were `applied`.
+    fn commit_instead(&mut self, command: &LogCommand, applied: LogCommand) -> Reply {
         let index = self.state.index().next();
-        let mut proposal =
-            LogProposal::new(ClusterTime(self.now_ms + self.clock_error_ms), 0, command.clone());
+        let mut proposal = LogProposal::new(ClusterTime(self.now_ms + self.clock_error_ms), 0, applied);
         proposal.request =
             self.session.map(|session| RequestId { session, sequence: index.0, lowest_open: 1 });
 
         let outcome = self.state.apply_proposal(&ApplyContext { index }, proposal);
-        self.models.committed(self.now(), &mut self.verdicts, &self.state, &command, &outcome);
-        let reply = outcome.reply.body.unwrap_or(Reply::Put(pb::PutReply::default()));
-        assert!(!matches!(reply, Reply::Refusal(_)), "{command:?} gets {reply:?}");
-        reply
+        self.models.committed(self.now(), &mut self.verdicts, &self.state, command, &outcome);
+        outcome.reply.body.unwrap_or(Reply::Put(pb::PutReply::default()))
     }
 
     fn attempt(&self) -> AttemptId {
@@ -348,5 +353,33 @@ fn a_deadline_counts_only_from_the_end_of_a_fault() {
         cluster.observe(Observation::Fault { scope: Scope::Master(2), from: cluster.now(), until });
         cluster.cancel(60_000);
         cluster.wait(if deviates { 3_000 } else { 2_100 });
+    });
+}
+
+fn change_registry(change: pb::change_registry_request::Change) -> LogCommand {
+    let request = pb::ChangeRegistryRequest { change: Some(change), ..Default::default() };
+    LogCommand::Jobs { request: Box::new(pb::ClientRequest { body: Some(request.into()) }) }
+}
+
+#[test]
+fn an_accepted_request_has_its_effect() {
+    let set = |name: &str, priority| {
+        let project = pb::Project { name: name.to_owned(), priority, ..Default::default() };
+        change_registry(pb::change_registry_request::Change::SetProject(project))
+    };
+
+    for wrong in [set("other", 1), set("web", 2)] {
+        notices(Promise::RequestEffective, |cluster, deviates| {
+            cluster.commit_instead(&set("web", 1), if deviates { wrong.clone() } else { set("web", 1) });
+        });
+    }
+}
+
+#[test]
+fn only_a_missing_object_is_reported_as_missing() {
+    let delete = |id: &str| LogCommand::DeleteJob { id: JobId::parse(id).unwrap() };
+
+    notices(Promise::RejectionJustified, |cluster, deviates| {
+        cluster.commit_instead(&delete(if deviates { "report" } else { "unknown" }), delete("unknown"));
     });
 }

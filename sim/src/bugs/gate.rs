@@ -1,5 +1,8 @@
-//! The gate: each bug of a fixed list must be noticed within a given number of seeds. It counts seeds instead of time, so the result is the
+//! The gate: each bug of a fixed list must be noticed within the same number of seeds. It counts seeds instead of time, so the result is the
 //! same everywhere.
+
+/// The number of seeds within which every bug must be noticed.
+pub(crate) const BUDGET: u64 = 1_000;
 
 /// The list for the core level. Each line has a bug and the number of its seeds, which start at 0.
 pub const LIST: &str = include_str!("gate.txt");
@@ -11,7 +14,7 @@ pub const STACK_LIST: &str = include_str!("gate-stack.txt");
 pub struct Entry {
     /// Its name.
     pub key: String,
-    /// One of this many seeds must notice it.
+    /// This many seeds have noticed it. The gate tries the last of them first.
     pub seeds: u64,
 }
 

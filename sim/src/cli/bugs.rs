@@ -14,7 +14,7 @@ use crate::{
         panics::keep_panics,
     },
     runner::{
-        bug_search::{EARLY_SEEDS, Search, run_with},
+        bug_search::{Search, run_with},
         run::Level,
     },
 };
@@ -50,8 +50,7 @@ pub(super) struct BugArgs {
     /// List the bugs without running any seeds.
     #[arg(long)]
     list: bool,
-    /// Run the regression check: fail unless each required bug is detected within its allowed number of
-    /// seeds.
+    /// Run the regression check: fail unless each required bug is detected within 1,000 seeds.
     #[arg(long)]
     gate: bool,
     /// Plant only bugs in this source file or directory, such as core/src/state/jobs.
@@ -64,7 +63,7 @@ pub(super) struct BugArgs {
     /// their recorded seeds first.
     #[arg(long, value_name = "FILE", requires = "gate")]
     journal: Option<PathBuf>,
-    /// Maximum number of seeds per bug. With `--gate`, bugs that need more seeds are skipped.
+    /// Maximum number of seeds per bug. With `--gate`, bugs that are listed with more seeds are skipped.
     #[arg(long, default_value_t = 20_000)]
     seeds: u64,
     /// Minimum number of seeds per bug, used to measure which faults expose it.
@@ -112,8 +111,7 @@ pub(super) fn bugs(args: &BugArgs) -> anyhow::Result<ExitStatus> {
 
     // Planted bugs may cause panics. They are counted instead of printed.
     keep_panics();
-    let most = gate.values().copied().max().unwrap_or(0);
-    let search = Search::new(level, args.limits.limits(), args.first, most);
+    let search = Search::new(level, args.limits.limits(), args.first, gate::BUDGET);
     let rows = if args.gate {
         run_gate(args, level, &chosen, &gate, &search)
     } else {
@@ -252,26 +250,17 @@ fn run_gate(
         None => None,
     };
 
-    let rows = try_each(args, level, bugs, |bug| {
-        let Some(journal) = &journal else { return Ok(search.find(bug, gate[&bug], None)) };
+    try_each(args, level, bugs, |bug| {
+        let listed = Some(gate[&bug] - 1);
+        let Some(journal) = &journal else { return Ok(search.find(bug, gate::BUDGET, listed)) };
         if let Some(trial) = journal.found(bug.key()) {
             return Ok(trial);
         }
 
-        let trial = search.find(bug, gate[&bug], journal.hint(bug.key()));
+        let trial = search.find(bug, gate::BUDGET, journal.hint(bug.key()).or(listed));
         journal.note(bug.key(), &trial)?;
         Ok(trial)
-    })?;
-
-    let is_late = |row: &&Row| row.trial.first().is_some_and(|seed| search.is_late(seed));
-    let late = Vec::from_iter(rows.iter().filter(is_late).map(|row| row.key));
-    if !late.is_empty() {
-        eprintln!(
-            "NEED A SCENE, because none of the first {EARLY_SEEDS} seeds notices them:  {}",
-            late.join(" ")
-        );
-    }
-    Ok(rows)
+    })
 }
 
 /// Names all that decides what a seed does: this program, and some arguments.

@@ -26,7 +26,7 @@ use crate::{
     bugs::planted::{self, Bug},
     common::arguments::seconds,
     oracle::Rule,
-    plan::{Limits, RunPlan},
+    plan::{Limits, RunPlan, feature_names},
     record::outcome::RunOutcome,
     runner::{run::Level, summary::Summary},
 };
@@ -96,6 +96,9 @@ enum Command {
     Plan {
         /// The seed.
         seed: u64,
+        /// Print only the names of the seed's workloads, faults and options, one per line.
+        #[arg(long)]
+        features: bool,
         #[command(flatten)]
         level: level::LevelArg,
         #[command(flatten)]
@@ -210,7 +213,11 @@ pub fn main() -> ExitCode {
         Command::Results(args) => results::results(&args),
         Command::Fleet(args) => Ok(fleet::fleet(&args)),
         Command::Speed(args) => Ok(speed::speed(&args)),
-        Command::Plan { seed, level, limits } => print_plan(seed, &level, &limits),
+        Command::Plan { seed, features: true, level, limits } => {
+            println!("{}", feature_names(seed, &limits.limits(), level.is_stack()).join("\n"));
+            Ok(ExitStatus::Clean)
+        }
+        Command::Plan { seed, features: false, level, limits } => print_plan(seed, &level, &limits),
         Command::Hash { seed, limits } => {
             let plan = Level::Core.plan_of(seed, &limits.limits());
             println!("{:016x}", Level::Core.execute(&plan, true, None).hash);

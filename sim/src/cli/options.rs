@@ -16,7 +16,7 @@ pub(super) struct OptionArgs {
 
 pub(super) fn options(args: &OptionArgs) -> ExitStatus {
     let limits = args.limits.limits();
-    let mut options = Options::new();
+    let mut options = Options::default();
 
     for (seed, count) in args.seeds.clone().zip(1..) {
         let plan = Level::Core.plan_of(seed, &limits);

@@ -4,8 +4,9 @@ use super::{LimitArgs, lines::failing};
 use crate::{
     bugs::planted::current_key,
     oracle::Invariant,
+    plan::{feature_names, unmet_pairs},
     runner::{
-        run::Level,
+        run::{Job, Level},
         summary::{
             CHECK_DETERMINISM, CHECK_TAPES, DIVERGED, EXCUSED, Group, SEEDS_FOR_A_RULE, SearchResult,
             Summary, TAPES_DIFFER,
@@ -63,7 +64,7 @@ pub(super) fn text(full: &SearchResult, verbose: bool) {
 }
 
 /// Prints a line for each failing seed, and one for the whole search.
-pub(super) fn json(full: &SearchResult) -> anyhow::Result<()> {
+pub(super) fn json(full: &SearchResult, unmet: &UnmetPairs) -> anyhow::Result<()> {
     let summary = &full.totals;
     for (seed, violation) in full.violations() {
         let line = serde_json::json!({ "event": "failure", "seed": seed });
@@ -103,10 +104,38 @@ pub(super) fn json(full: &SearchResult) -> anyhow::Result<()> {
         "oracles": summary.looked,
         "judged": full.judged,
         "marks_reached": summary.marks.reached(),
+        "unmet_pairs": [unmet.pairs.len(), unmet.possible],
         "counts": summary.counts,
     });
     println!("{}", serde_json::to_string(&line)?);
     Ok(())
+}
+
+/// The pairs of features that no seed of a search has had.
+pub(super) struct UnmetPairs {
+    possible: usize,
+    pairs: Vec<[&'static str; 2]>,
+}
+
+impl UnmetPairs {
+    pub(super) fn of(job: &Job, summary: &Summary) -> Self {
+        let seeds = job.seeds.clone().take(summary.seeds as usize);
+        let (possible, pairs) = unmet_pairs(seeds, &job.limits, job.level != Level::Core);
+        Self { possible, pairs: pairs.into_iter().collect() }
+    }
+
+    /// Prints their number, and lists them if `verbose`.
+    pub(super) fn print(&self, verbose: bool) {
+        if self.pairs.is_empty() {
+            return;
+        }
+
+        let hint = if verbose { ":" } else { " (--verbose lists them)" };
+        println!("{} of {} pairs of features never met{hint}", self.pairs.len(), self.possible);
+        for pairs in self.pairs.chunk_by(|one, next| one[0] == next[0]).filter(|_| verbose) {
+            println!("  {}: {}", pairs[0][0], Vec::from_iter(pairs.iter().map(|pair| pair[1])).join(", "));
+        }
+    }
 }
 
 /// The command that repeats a seed.
@@ -140,6 +169,10 @@ pub(super) fn failures(full: &SearchResult, level: Level, limits: &LimitArgs) {
         for machine in &group.failure.machines {
             eprintln!("    {machine}");
         }
+        eprintln!(
+            "  features: {}",
+            feature_names(group.fastest, &limits.limits(), level != Level::Core).join(", ")
+        );
         eprintln!("  replay:  {}", replay(level, group.fastest, limits));
     }
     for (seed, (first, second)) in &summary.diverged {

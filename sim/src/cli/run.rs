@@ -88,7 +88,7 @@ pub(crate) struct RunArgs {
     /// Directory for minimized plans, their logs and their timelines.
     #[arg(long, value_name = "DIR", default_value = repro::ROOT)]
     pub(super) repro: PathBuf,
-    /// Also print event counts, and how often and in how many seeds each invariant was checked.
+    /// Also print event counts, how often each invariant was checked, and the pairs of features that never met.
     #[arg(long, short)]
     pub(super) verbose: bool,
     #[command(flatten)]
@@ -146,9 +146,13 @@ pub(super) fn run_seeds(args: &RunArgs) -> anyhow::Result<ExitStatus> {
     // Before the search: an unwritable file is noticed early, and the commit of the work tree may change during the search.
     let file = args.keep.as_deref().map(ResultFile::open).transpose()?.map(|file| (file, args.commit()));
     let summary = with_progress(&job);
+    let unmet = report::UnmetPairs::of(&job, &summary.totals);
     match args.output {
-        Format::Text => report::text(&summary, args.verbose),
-        Format::Json => report::json(&summary)?,
+        Format::Text => {
+            report::text(&summary, args.verbose);
+            unmet.print(args.verbose);
+        }
+        Format::Json => report::json(&summary, &unmet)?,
     }
     report::failures(&summary, level, &args.limits);
     // If one of these cannot be written, the others still are.

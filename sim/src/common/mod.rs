@@ -2,7 +2,7 @@
 //!
 //! * [`time`], [`random`]: units of simulated time, and reproducible random numbers.
 //! * [`event`], [`queue`], [`endpoint`]: events, the queue that orders them, and the addresses of machines.
-//! * [`wire`], [`v1_form`]: the encoding of messages, and their equivalents in `quorate.v1`.
+//! * [`wire`], [`schema`], [`v1_form`]: the encoding of messages, their fields, and their equivalents in `quorate.v1`.
 //! * [`fixtures`], [`etcd_keys`]: test data on which plans, workloads and oracles must agree.
 //! * [`arguments`], [`panics`]: parsing of seed ranges and durations, and capture of panic messages.
 
@@ -14,6 +14,7 @@ pub(crate) mod fixtures;
 pub(crate) mod panics;
 pub mod queue;
 pub mod random;
+pub(crate) mod schema;
 pub(crate) mod time;
 pub(crate) mod v1_form;
 pub(crate) mod wire;

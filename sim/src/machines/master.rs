@@ -137,6 +137,8 @@ pub struct Master {
     pub led: bool,
     /// Why it took no part before the present step, if its state may differ from that of the others.
     pub divergence: Option<Divergence>,
+    /// The last term in which it has voted while it knew of no divergence.
+    pub(crate) last_sound_vote: Term,
     /// The run that noticed that its directory is an old copy; 0 = none.
     pub caught: u64,
     /// The highest term that it has forgotten. In this term or below it may vote twice, so its votes there do not count.
@@ -206,6 +208,7 @@ impl Master {
             short: false,
             led: false,
             divergence: None,
+            last_sound_vote: Term(0),
             caught: 0,
             rolled: false,
             forgot: Term(0),

@@ -22,6 +22,9 @@ pub struct Hosted {
     pub(crate) stopping_since: Option<Time>,
 }
 
+/// More health checks than any run has.
+const ALWAYS: u64 = 9_999;
+
 impl Hosted {
     pub(crate) fn of(specification: &pb::JobSpecification, task: u32) -> Option<Self> {
         let options = specification.options.as_ref()?;
@@ -34,8 +37,10 @@ impl Hosted {
             let variables = specification.environment.iter().filter(|it| it.name.starts_with("PORT_"));
             variables.filter_map(|it| it.value.parse().ok()).chain(options.own_port(task)).collect()
         };
-        let path =
-            |check: &pb::HealthCheck| check.argv.last().unwrap_or(&check.http)[1..].parse().unwrap_or(0);
+        // A check without a path only connects, which always succeeds.
+        let path = |check: &pb::HealthCheck| {
+            check.argv.last().unwrap_or(&check.http).get(1..).map_or(ALWAYS, |it| it.parse().unwrap_or(0))
+        };
         let health = options.health.as_ref().map(|check| match path(check) {
             0 => (0, 3 + check.start_within_ms / check.interval_ms),
             passes => (passes, 1 + passes + u64::from(check.failures)),

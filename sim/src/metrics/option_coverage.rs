@@ -4,21 +4,14 @@
 //! Requests are inspected through the API's descriptors, and settings through their `Debug` output, so new
 //! options are covered automatically.
 
-use bytes::{Buf as _, Bytes};
-use prost::{
-    Message as _,
-    encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field},
-};
-use prost_types::{DescriptorProto, FileDescriptorSet, field_descriptor_proto::Type};
+use crate::common::schema::{self, V1_REQUEST, V2_REQUEST};
+use bytes::Bytes;
+use prost_types::field_descriptor_proto::Type;
 use std::{
     cell::RefCell,
     collections::{BTreeMap, BTreeSet},
     fmt::Debug,
 };
-
-/// The messages that hold any request of a package.
-pub(crate) const V1_REQUEST: &str = ".quorate.v1.ClientRequest";
-pub(crate) const V2_REQUEST: &str = ".quorate.v2.AddedRequest";
 
 thread_local! {
     /// `None`: nobody asks, so a run notes nothing.
@@ -26,9 +19,8 @@ thread_local! {
 }
 
 /// What runs have used.
+#[derive(Default)]
 pub(crate) struct Options {
-    /// By their full names.
-    messages: BTreeMap<String, DescriptorProto>,
     /// For each message, the numbers of the fields that had another value than their default.
     fields: BTreeMap<String, BTreeSet<u32>>,
     /// For each setting, up to two of its values.
@@ -54,25 +46,6 @@ pub(crate) fn note_settings(machine: &str, settings: &impl Debug) {
 }
 
 impl Options {
-    pub(crate) fn new() -> Self {
-        let files =
-            FileDescriptorSet::decode(quorate_proto::FILE_DESCRIPTOR_SET).expect("the build has encoded it");
-
-        let mut messages = BTreeMap::new();
-        let mut open = Vec::new();
-        for file in files.file {
-            let package = format!(".{}", file.package());
-            open.extend(file.message_type.into_iter().map(|message| (package.clone(), message)));
-        }
-        while let Some((outer, message)) = open.pop() {
-            let name = format!("{outer}.{}", message.name());
-            open.extend(message.nested_type.iter().map(|nested| (name.clone(), nested.clone())));
-            messages.insert(name, message);
-        }
-
-        Self { messages, fields: BTreeMap::new(), settings: BTreeMap::new() }
-    }
-
     /// Adds what a run on this thread uses.
     pub(crate) fn watch(self, run: impl FnOnce()) -> Self {
         USED.set(Some(self));
@@ -80,22 +53,14 @@ impl Options {
         USED.take().expect("no run takes it away")
     }
 
-    fn add_message(&mut self, message: &str, mut bytes: Bytes) {
-        while bytes.has_remaining() {
-            let (number, wire_type) = decode_key(&mut bytes).expect("prost has encoded it");
-            self.fields.entry(message.to_owned()).or_default().insert(number);
+    fn add_message(&mut self, message: &str, bytes: Bytes) {
+        for encoded in schema::split(bytes) {
+            self.fields.entry(message.to_owned()).or_default().insert(encoded.number);
 
             let field =
-                self.messages[message].field.iter().find(|field| field.number().cast_unsigned() == number);
-            match field {
-                Some(field) if field.r#type() == Type::Message => {
-                    debug_assert_eq!(wire_type, WireType::LengthDelimited);
-                    let length = decode_varint(&mut bytes).expect("prost has encoded it") as usize;
-                    let nested = field.type_name().to_owned();
-                    self.add_message(&nested, bytes.split_to(length));
-                }
-                _ => skip_field(wire_type, number, &mut bytes, DecodeContext::default())
-                    .expect("prost has encoded it"),
+                schema::fields_of(message).iter().find(|it| it.number().cast_unsigned() == encoded.number);
+            if let Some(field) = field.filter(|field| field.r#type() == Type::Message) {
+                self.add_message(field.type_name(), encoded.value);
             }
         }
     }
@@ -150,7 +115,7 @@ impl Options {
                 continue;
             }
 
-            for field in &self.messages[message].field {
+            for field in schema::fields_of(message) {
                 let number = field.number().cast_unsigned();
                 if !self.fields.get(message).is_some_and(|used| used.contains(&number)) {
                     unused.push(format!("{}.{}", &message[1..], field.name()));
@@ -180,7 +145,7 @@ mod tests {
         let is_unused =
             |options: &Options, name: &str| options.unused().contains(&format!("quorate.v1.{name}"));
 
-        let options = Options::new().watch(|| note_request(V1_REQUEST, &get(false)));
+        let options = Options::default().watch(|| note_request(V1_REQUEST, &get(false)));
         assert!(is_unused(&options, "GetRequest.stale") && is_unused(&options, "ClientRequest.put"));
         assert!(!is_unused(&options, "GetRequest.key"));
 
@@ -198,7 +163,7 @@ mod tests {
         }
 
         let other = Timing { read_lease_drift_ppm: Some(1), ..Timing::default() };
-        let options = Options::new().watch(|| {
+        let options = Options::default().watch(|| {
             note_settings("m", &Machine { names: vec![1], timing: Timing::default() });
             note_settings("m", &Machine { names: vec![2], timing: other });
         });

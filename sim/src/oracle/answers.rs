@@ -165,6 +165,7 @@ pub(crate) fn level_needed(request: &pb::ClientRequest) -> u32 {
         (Ok(None), Some(Ask::AllocateTimestamps(_))) => level::TIMESTAMPS_LEVEL,
         (Ok(None), Some(Ask::ReadFeed(_))) => level::TICKS_LEVEL,
         (Ok(None), Some(Ask::Keys(_))) => level::KEYS_LEVEL,
+        (Ok(None), Some(Ask::ListEndpoints(_))) => level::EXTENDED_LEVEL,
         (Ok(None), Some(Ask::PlanJob(plan))) => {
             let is_extended =
                 plan.specification.as_ref().is_some_and(|it| it.options().extension_file().is_some());

@@ -10,7 +10,7 @@ use crate::{
 use core::time::Duration;
 use quorate_core::{
     state::{State, StopCause},
-    types::{AttemptId, Epoch, ExecutorId, JobId, Time},
+    types::{AttemptId, Epoch, ExecutorId, JobId, Term, Time},
 };
 use quorate_proto::v1 as pb;
 use quorate_scenario::HealthyProcesses;
@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// How often in a row a task may start on the one machine where it fails. It finds other room within as many backoffs.
 const SPOILED_STARTS: u32 = 6;
-/// How much later than `replace_after` a task may be given up, in cluster time: its timer waits for slow commits and new leaders.
+/// How much later than `replace_after` a task may be given up, in cluster time: its timer waits for slow commits.
 const REPLACED_WITHIN_MS: u64 = 2_000;
 
 #[derive(Default)]
@@ -46,6 +46,8 @@ pub(crate) struct Availability {
     stopping: BTreeSet<AttemptId>,
     /// Since which cluster time the log has an attempt on an executor that is cut off, in milliseconds.
     unheard: BTreeMap<AttemptId, u64>,
+    /// The highest term, and the cluster time at which it began. Each new leader renews all leases.
+    term: (Term, u64),
 }
 
 fn is_of_site(attempt: &AttemptId) -> bool {
@@ -84,8 +86,11 @@ impl Availability {
         self.fetched.insert((machine, tag.to_owned()));
     }
 
-    /// Follows the committed state.
-    pub(crate) fn follow(&mut self, ledger: &mut Ledger, state: &State) {
+    /// Follows the committed state, after a step of a master that is in `term`.
+    pub(crate) fn follow(&mut self, ledger: &mut Ledger, state: &State, term: Term) {
+        if term > self.term.0 {
+            self.term = (term, state.time().0);
+        }
         let Some(id) = self.site.and_then(|_| JobId::parse(SITE_SERVICE)) else { return };
         self.check_unheard(ledger, state, &id);
 
@@ -120,10 +125,11 @@ impl Availability {
             state.task(&attempt.task).is_some_and(|task| task.epoch == attempt.epoch.0 && is_cut_off(task))
         });
 
-        let most_ms = self.site.map_or(0, |site| u64::from(site.replace_after_ms)) + REPLACED_WITHIN_MS;
+        let patience_ms = self.site.map_or(0, |site| u64::from(site.replace_after_ms));
         for (attempt, since_ms) in &self.unheard {
             let waited_ms = state.time().0.saturating_sub(*since_ms);
-            ledger.check(Invariant::RunsOn, waited_ms <= most_ms, || {
+            let due_ms = (since_ms + patience_ms).max(self.term.1) + REPLACED_WITHIN_MS;
+            ledger.check(Invariant::RunsOn, state.time().0 <= due_ms, || {
                 format!("{attempt} is cut off since {waited_ms} ms, and is not given up")
             });
         }

@@ -47,6 +47,9 @@ pub(super) fn absent(selectors: &[v2::Selector]) -> impl Iterator<Item = &v2::Se
 fn needs_tail(definition: &JobDefinition) -> bool {
     let placement = definition.placement.iter();
     placement.flat_map(|it| absent(&it.required).chain(absent(&it.preferred))).next().is_some()
+        || definition.disconnect.is_some()
+        || definition.update.is_some_and(|it| it.start_first)
+        || definition.container.as_ref().is_some_and(|it| it.shared_memory_bytes > 0)
 }
 
 /// Whether only feature level 10 can say this definition.
@@ -72,7 +75,7 @@ fn written(it: &JobDefinition) -> impl PartialEq {
     let limits = (it.stop_delay_ms, it.time_limit_ms, it.task_time_limit_ms);
 
     (
-        (it.r#type, it.tasks, placement, &it.project, it.priority, &it.after),
+        (it.r#type, it.tasks.unwrap_or(1), placement, &it.project, it.priority, &it.after),
         (&it.argv, &it.environment, secrets, &it.container, &it.ports, limits),
     )
 }

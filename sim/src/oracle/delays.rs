@@ -1,10 +1,10 @@
-//! Bounds on delays: of a task that is to run again, and of a cancel.
+//! Bounds the delay of a task that is to run again.
 
 use super::{Invariant, Ledger};
 use quorate_core::{
     limits::REFUSED_WAIT_MS,
     state::State,
-    types::{Index, JobId, TaskKey},
+    types::{Index, TaskKey},
 };
 use quorate_proto::v1::{self as pb, TaskState};
 
@@ -32,26 +32,4 @@ pub(super) fn waits(
             state.time()
         )
     });
-}
-
-/// A cancel was accepted that may take so long. `earlier`: the deadline of a cancel before it.
-pub(super) fn canceled(
-    ledger: &mut Ledger,
-    state: &State,
-    id: &JobId,
-    timeout_ms: u64,
-    earlier: Option<u64>,
-) {
-    let Some(job) = state.job(id).filter(|job| job.state() == pb::JobState::Canceling) else { return };
-    let deadline = job.cancel_deadline_ms;
-    let due = state.time().0.saturating_add(timeout_ms).max(1).min(earlier.unwrap_or(u64::MAX));
-
-    let says = || {
-        format!(
-            "entry {}: the cancel of job {id} has time until {deadline}, in place of {due}",
-            state.index()
-        )
-    };
-    ledger.check(Invariant::CancelForced, deadline <= due, says);
-    ledger.check(Invariant::CancelWaits, deadline >= due, says);
 }

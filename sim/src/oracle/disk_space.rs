@@ -231,7 +231,7 @@ fn takes_room(command: &LogCommand) -> bool {
         }
         LogCommand::Keys { request, .. } => match &request.call {
             Some(Call::Txn(txn)) => txn.has(&|operation| matches!(operation, Request::RequestPut(_))),
-            call => matches!(call, Some(Call::Grant(_))),
+            call => matches!(call, Some(Call::Grant(_) | Call::Imported(_))),
         },
         LogCommand::Catalog { request, .. } => match &request.body {
             Some(Ask::Define(ask)) => {

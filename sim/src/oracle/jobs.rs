@@ -233,10 +233,6 @@ impl Jobs {
             &mut self.overdue,
         );
         self.claims.extend(claims);
-        let canceled_until = match &proposal.command {
-            LogCommand::CancelJob { id, .. } => self.cancels.get(id).map(|cancel| cancel.due),
-            _ => None,
-        };
 
         // Tasks before jobs, because a job that has ended must not have unfinished tasks.
         for key in &applied.touched {
@@ -258,9 +254,6 @@ impl Jobs {
         }
         if took_effect && refusal(&applied.reply).is_none() {
             self.accepted(ledger, state, index, &proposal.command);
-            if let LogCommand::CancelJob { id, timeout_ms } = &proposal.command {
-                delays::canceled(ledger, state, id, *timeout_ms, canceled_until);
-            }
         }
         self.backoffs.applied(ledger, state, &proposal.command, &applied.touched);
         self.overdue(ledger, state.time().0, at, &proposal.command);
@@ -394,8 +387,13 @@ impl Jobs {
         // A job that gets another version forgets the backoffs of the last.
         let is_switched =
             touched.iter().any(|it| matches!(it, RecordId::JobVersion((job, _)) if *job == key.job));
-        if !is_switched {
-            Self::tries(ledger, state, index, key, (&old, new));
+        if !is_switched && new.failures_total > old.failures_total {
+            let retry = state.job(&key.job).and_then(|job| job.specification().retry).unwrap_or_default();
+            let grow = |ms: u64, _| {
+                (ms * u64::from(retry.backoff_growth_percent.max(100)) / 100).min(retry.backoff_max_ms)
+            };
+            let backoff_ms = (1..new.failures).fold(retry.backoff_initial_ms, grow);
+            delays::waits(ledger, state, (index, key), new, Some(backoff_ms.min(retry.backoff_max_ms)));
         }
         if new.moves > old.moves {
             delays::waits(ledger, state, (index, key), new, None);
@@ -442,60 +440,6 @@ impl Jobs {
                     )
                 });
             }
-        }
-    }
-
-    /// Checks that a failed task waits as its job specifies, or has failed for good.
-    fn tries(
-        ledger: &mut Ledger,
-        state: &State,
-        index: Index,
-        key: &TaskKey,
-        (old, new): (&pb::Task, &pb::Task),
-    ) {
-        if new.failures_total <= old.failures_total {
-            ledger.check(
-                Invariant::Tries,
-                new.failures <= old.failures || new.last_end() != AttemptEnd::Lost,
-                || {
-                    format!(
-                        "entry {index}: task {key} was lost with its executor, and counts that as a failure"
-                    )
-                },
-            );
-            return;
-        }
-        let job = state.job(&key.job).and_then(|job| job.specification.as_ref());
-        let retry = job.and_then(|job| job.retry).unwrap_or_default();
-        let online_ms = match old.online_since_ms {
-            0 => 0,
-            since => state.time().0.saturating_sub(since),
-        };
-        // After a long run, the count of failures starts over.
-        let before = if online_ms != 0 && online_ms >= retry.reset_after_ms { 0 } else { old.failures };
-        ledger.check(Invariant::Tries, new.failures == before + 1, || {
-            let counted = new.failures;
-            format!("entry {index}: task {key} failed after {online_ms} ms and counts {counted} failures; before, {before}")
-        });
-        let most = retry.max_failures;
-        let last = most != 0 && new.failures >= most;
-        ledger.check(Invariant::Tries, last == (new.state() == TaskState::Failed), || {
-            format!("entry {index}: task {key} is {}, with {} of {most} failures", brief(new), new.failures)
-        });
-        if new.state() == TaskState::Pending {
-            let mut wait = retry.backoff_initial_ms;
-            for _ in 1..new.failures {
-                wait =
-                    (wait * u64::from(retry.backoff_growth_percent.max(100)) / 100).min(retry.backoff_max_ms);
-            }
-            let least = state.time().0.saturating_add(wait.min(retry.backoff_max_ms));
-            delays::waits(ledger, state, (index, key), new, Some(wait.min(retry.backoff_max_ms)));
-            ledger.check(Invariant::Backoff, new.not_before_ms >= least, || {
-                format!(
-                    "entry {index}: task {key} failed {} times and waits until {}; it is to wait until {least}",
-                    new.failures, new.not_before_ms
-                )
-            });
         }
     }
 

@@ -83,14 +83,17 @@ fn noticed(it: &pb::JobSpecification) -> impl PartialEq + core::fmt::Debug {
 
 /// The number that a process is told for the port of this name.
 fn told_port(started: &pb::JobSpecification, name: &str) -> Option<u32> {
-    let variable = format!("PORT_{}", name.to_uppercase());
+    let variable = if name.is_empty() { "PORT".to_owned() } else { format!("PORT_{}", name.to_uppercase()) };
     started.environment.iter().find(|it| it.name == variable)?.value.parse().ok()
 }
 
-/// A health check that names a port must connect to the one that its process is told.
+/// A health check that names a port, or uses the main port, must connect to the one that its process is told.
 fn with_checked_port(mut sent: pb::JobSpecification, started: &pb::JobSpecification) -> pb::JobSpecification {
     let pb::JobExtension { health_port, container, .. } = sent.options().extension();
-    let is_mapped = container.iter().flat_map(|it| &it.ports).any(|port| port.name == health_port);
+    let is_mapped = container
+        .iter()
+        .flat_map(|it| &it.ports)
+        .any(|port| health_port.is_empty() || port.name == health_port);
 
     // A process in a container is not told the port of the host.
     let port = if is_mapped {
@@ -98,7 +101,10 @@ fn with_checked_port(mut sent: pb::JobSpecification, started: &pb::JobSpecificat
     } else {
         told_port(started, &health_port)
     };
-    if let Some((check, port)) = sent.options.as_mut().and_then(|it| it.health.as_mut()).zip(port) {
+    if let Some((check, port)) = sent.options.as_mut().and_then(|it| it.health.as_mut()).zip(port)
+        && check.port == 0
+        && check.argv.is_empty()
+    {
         check.port = port;
     }
     sent
@@ -151,6 +157,10 @@ impl Template {
             let amounts = resources.iter().chain(&step.resources).map(|it| (it.name.clone(), it.amount));
             let amounts = BTreeMap::from_iter(amounts);
             *resources = amounts.into_iter().map(|(name, amount)| pb::Amount { name, amount }).collect();
+        } else if options.engine.is_some() {
+            // The health check and the stop delay are about the port at which a JobMaster serves.
+            options.health = None;
+            options.set_extension(&pb::JobExtension { stop_delay_ms: 0, ..options.extension() });
         }
         derived
     }

@@ -9,7 +9,7 @@ use crate::{
 use core::time::Duration;
 use quorate_core::{
     command::LogCommand,
-    limits::{JOBS_KEPT, several_pieces},
+    limits::{HEARTBEAT_SPECIFICATIONS, JOBS_KEPT, piece, several_pieces},
     state::ApplyOutcome,
     types::{AttemptId, Time},
 };
@@ -45,8 +45,9 @@ record_as_invariants! {
     LeaderKept LeaderElected
     LeaseRenewed ExpiryJustified ExpiryPrompt
     StopJustified StopPrompt GraceKept Healthy ResultTrue StatusPrompt MoveJustified StartPrompt Tries Backoff
-    OutcomeJustified OutcomePrompt RollbackJustified RolloutPrompt
+    OutcomeJustified OutcomePrompt TimeLimited RollbackJustified RolloutPrompt
     SealJustified SegmentClosed ReplicaKept ReplicaPlaced ChannelKept ChannelOwned
+    RequestEffective RejectionJustified SummaryTrue
 }
 
 impl Reference {
@@ -117,6 +118,7 @@ fn settings(plan: &Plan, executors: Executors) -> Settings {
     settings.preparation = Duration::from_millis(executors.preparation_ms);
     settings.round_trip = round_trip(plan);
     settings.drift_ppm = plan.executors.drift_ppm;
+    settings.concurrent_starts = piece(HEARTBEAT_SPECIFICATIONS);
     settings.kept_jobs = several_pieces(JOBS_KEPT);
     settings
 }

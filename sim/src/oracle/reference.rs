@@ -113,7 +113,7 @@ pub struct Reference {
     segments: Segments,
     members: Roster,
     /// Proposals of the newest leader in a row that changed nothing, by what they are for.
-    idle: BTreeMap<(&'static str, u64), (Term, u32)>,
+    idle: BTreeMap<(&'static str, u64), InVain>,
     /// The open sessions by their leases.
     sessions: BTreeMap<LeaseId, Open>,
     /// The newest revision of the keys.
@@ -155,6 +155,9 @@ impl Default for Reference {
         }
     }
 }
+
+/// The newest term and attempt of some work, and how often in a row it has since changed nothing.
+type InVain = ((Term, u64), u32);
 
 /// The kind of work that a leader proposes by itself, with the executor that it is for, or else 0.
 const fn leader_work(command: &LogCommand) -> Option<(&'static str, u64)> {
@@ -407,9 +410,15 @@ impl Reference {
 
         let Some(work) = leader_work(command) else { return };
         let has_touched = !applied.touched.is_empty();
-        let (term, in_vain) = self.idle.entry(work).or_default();
-        if *term != entry.term || has_touched {
-            *term = entry.term;
+        // A report about a newer attempt is no repetition.
+        let reports =
+            if let LogCommand::ReportAttempts { reports, .. } = command { &reports[..] } else { &[] };
+        let epoch = reports.iter().filter_map(|it| Some(it.attempt.as_ref()?.epoch)).max().unwrap_or(0);
+
+        let term = entry.term;
+        let (newest, in_vain) = self.idle.entry(work).or_default();
+        if *newest < (term, epoch) || has_touched {
+            *newest = (term, epoch).max(*newest);
             *in_vain = 0;
         }
         *in_vain += u32::from(!has_touched);

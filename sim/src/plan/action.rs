@@ -45,7 +45,7 @@ pub(crate) enum ActionKind {
     Tls { client: u8, step: TlsStep, luck: u32 },
     /// On the stack level, a client writes and follows keys and a feed, while its new connections break after a few bytes.
     BreakStreams { client: u8, luck: u32 },
-    /// On the core level, a client runs a process of a small vector store, which is killed when the action ends.
+    /// A client runs a process of a small vector store, which is killed when the action ends.
     Store { client: u8, part: StorePart, luck: u32 },
     /// On the core level, a client takes a step with a website that must stay up.
     Deploy { client: u8, site: Site, step: SiteStep, luck: u32 },
@@ -151,6 +151,8 @@ pub(crate) enum JobEdit {
     Remove,
     /// Only list all jobs.
     List,
+    /// List all jobs, and make any request about one of them, or apply its definition with other values.
+    Vary,
 }
 
 /// The kinds of rare requests.

@@ -27,6 +27,7 @@ pub(crate) use action::{
 pub use damageable::Damageable;
 pub use fault::{Fault, FaultKind, MessageKind, Way};
 pub use generate::{GENERATOR, Limits, generate, generate_with_services};
+pub(crate) use generate::{feature_names, unmet_pairs};
 pub use links::{Link, Topology, between, both_ways, others, to_masters};
 pub use log::LogPlan;
 pub use operation::{

@@ -161,19 +161,16 @@ mod tests {
     }
 
     #[test]
-    fn a_generated_plan_has_the_settings_of_its_seed_and_without_actions_the_json_of_a_released_plan() {
+    fn a_generated_plan_without_actions_and_own_settings_has_the_json_of_a_released_plan() {
         for seed in 0..50 {
             let base = generate(seed, &Limits::default());
             let plan = RunPlan::generate(seed, &Limits::default(), false);
-            let has_own_pieces = plan.settings().piece_items != base.piece_items();
-            assert!(!has_own_pieces || [41, 48].contains(&seed), "only these subjects set the size: {seed}");
-            assert_eq!(plan.has_value_files(), base.has_value_files());
 
             let text = serde_json::to_string(&plan).unwrap();
             assert_eq!(RunPlan::read(&text).unwrap().with_named_settings(), plan);
             assert_eq!(plan.base, base);
 
-            let is_released = plan.actions.is_empty() && !has_own_pieces;
+            let is_released = plan.actions.is_empty() && plan.settings() == Settings::implied_by(&base);
             assert_eq!(serde_json::from_str::<Plan>(&text).ok(), is_released.then_some(base));
         }
     }

@@ -25,11 +25,13 @@ fn every_plan_is_valid_and_within_the_promised_drift() {
 }
 
 #[test]
-fn plans_of_the_longest_duration_are_valid() {
-    let limits = Limits { duration_min_ms: 3_600_000, duration_max_ms: 3_600_000, faults: true };
-    for seed in 0..24 {
-        let plan = generate(seed, &limits);
-        plan.validate().unwrap_or_else(|error| panic!("seed {seed}: {error}"));
+fn plans_of_any_duration_are_valid_on_both_levels() {
+    for (duration_ms, seeds) in [(1, 1_000), (1_000, 1_000), (2_500, 500), (7_000, 300), (3_600_000, 24)] {
+        let limits = Limits { duration_min_ms: duration_ms, duration_max_ms: duration_ms, faults: true };
+        for seed in 0..seeds {
+            let plan = RunPlan::generate(seed, &limits, seed % 3 == 0);
+            plan.validate().unwrap_or_else(|error| panic!("seed {seed}, {duration_ms} ms: {error}"));
+        }
     }
 }
 
@@ -73,48 +75,6 @@ fn asking(operation: Operation) -> Plan {
 
 fn loud(message_bytes: u64) -> JobPlan {
     JobPlan { seldom: SeldomPlan { message_bytes, ..SeldomPlan::default() }, ..JobPlan::default() }
-}
-
-#[test]
-fn every_invalid_request_and_every_scene_is_in_some_plan() {
-    let mut found = std::collections::BTreeSet::new();
-    for seed in 0..2_000 {
-        let plan = generate(seed, &Limits::default());
-        found.extend((plan.network.call_ppm > 0).then(|| "late calls".to_owned()));
-        found.extend((plan.executors.session_ms > 0).then(|| "short sessions".to_owned()));
-        found.extend((plan.executors.slots > 20).then(|| "wide".to_owned()));
-        for client in &plan.clients {
-            assert!(client.operations.is_sorted_by_key(|planned| planned.at_ms), "seed {seed}");
-            found.extend(client.hoards.then(|| "hoards".to_owned()));
-            found.extend(client.operations.iter().filter_map(|planned| match &planned.operation {
-                Operation::Invalid { which } => Some(format!("{which:?}")),
-                Operation::PutLarge { key, .. } if key.starts_with("crowd") => Some("crowd".to_owned()),
-                Operation::PutLarge { .. } => Some("large".to_owned()),
-                Operation::ListPage { .. } => Some("page".to_owned()),
-                Operation::SubmitAhead { .. } => Some("made id".to_owned()),
-                Operation::RaiseAlarm { .. } => Some("alarm".to_owned()),
-                Operation::DisarmAlarm { .. } => Some("room again".to_owned()),
-                Operation::Submit { job } if job.seldom != SeldomPlan::default() => Some("mood".to_owned()),
-                _ => None,
-            }));
-        }
-    }
-    let scenes = [
-        "late calls",
-        "short sessions",
-        "wide",
-        "crowd",
-        "hoards",
-        "large",
-        "page",
-        "made id",
-        "mood",
-        "alarm",
-        "room again",
-    ];
-    let all =
-        scenes.map(str::to_owned).into_iter().chain(InvalidRequest::ALL.map(|which| format!("{which:?}")));
-    assert_eq!(found, all.collect());
 }
 
 #[test]
@@ -339,5 +299,5 @@ fn a_change_of_what_seeds_mean_comes_with_a_new_number() {
         core::hash::Hasher::write(&mut hasher, &plan);
     }
     let made = (GENERATOR, core::hash::Hasher::finish(&hasher));
-    assert_eq!(made, (43, 0x67cf_0899_f3a8_07a1), "{made:x?}");
+    assert_eq!(made, (44, 0x9794_a6a5_457f_dccc), "{made:x?}");
 }

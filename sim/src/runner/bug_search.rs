@@ -23,8 +23,8 @@ use std::{
     time::Duration,
 };
 
-/// One of so many seeds should notice every bug of the gate. A bug that needs more needs a scene.
-pub(crate) const EARLY_SEEDS: u64 = 300;
+/// So many seeds detect most bugs, so the others run only if necessary.
+const EARLY_SEEDS: u64 = 300;
 
 /// So many seeds are tried in the order of how often they ask for a bug.
 const DENSEST: usize = 12;
@@ -57,11 +57,6 @@ impl Search {
         Self { level, limits, first, baselines, begun }
     }
 
-    /// Whether a seed is beyond the [`EARLY_SEEDS`].
-    pub(crate) const fn is_late(&self, seed: u64) -> bool {
-        seed - self.first >= EARLY_SEEDS
-    }
-
     /// Those of the seeds that have run which break a rule without any bug.
     pub(crate) fn failing_seeds(&self) -> Vec<u64> {
         let fails = |baseline: &OnceLock<Baseline>| baseline.get().is_some_and(|run| !run.is_clean);
@@ -77,7 +72,7 @@ impl Search {
         let end = self.first + count;
         let early = self.first..end.min(self.first + EARLY_SEEDS);
         let late = early.end..end;
-        let hinted = hint.filter(|seed| early.contains(seed)).map(|seed| seed..seed + 1);
+        let hinted = hint.filter(|seed| (self.first..end).contains(seed)).map(|seed| seed..seed + 1);
 
         let mut trial = Trial::default();
         let mut tried = Vec::new();
@@ -119,7 +114,7 @@ impl Search {
         densities.sort_by(|one, other| other.0.total_cmp(&one.0));
         let mut seeds = Vec::from_iter(densities.into_iter().map(|(_, seed)| seed));
 
-        // The densest seeds are often alike. In their own order, the others have one subject after the other.
+        // The densest seeds are often alike. In their own order, the others are varied.
         if let Some(others) = seeds.get_mut(DENSEST..) {
             others.sort_unstable();
         }

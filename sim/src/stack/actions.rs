@@ -17,11 +17,11 @@ pub(super) const fn client_of(kind: &ActionKind) -> Option<u8> {
         ActionKind::DatabaseTask { .. } | ActionKind::Skip { .. } => None,
         // The oracles for these are those of the core level.
         ActionKind::Rare { .. }
-        | ActionKind::Store { .. }
         | ActionKind::Deploy { .. }
         | ActionKind::Upgrade { .. }
         | ActionKind::Spoil { .. } => None,
         ActionKind::Metastore { .. }
+        | ActionKind::Store { .. }
         | ActionKind::SlowReads { .. }
         | ActionKind::HangReads
         | ActionKind::LoseLeader { .. }
@@ -51,7 +51,13 @@ impl Simulation {
         }
         self.until(end_ms * MILLISECOND).await;
         self.world().event("", "fault", || format!("{number} ends"));
-        Self::end_action(&action.kind);
+
+        // A process that runs to the end of the faults goes on, so that it must get over them with what it remembers.
+        if let ActionKind::Store { client, .. } = action.kind
+            && end_ms < self.world().plan.duration_ms
+        {
+            self.world().store.kill(client);
+        }
     }
 
     /// Returns whether the action had an effect.
@@ -64,50 +70,13 @@ impl Simulation {
                 world.etcd().suffer(trouble, during, &mut Rng::new(luck.into(), 0));
                 true
             }
-            ActionKind::Define { .. }
-            | ActionKind::PlanJob { .. }
-            | ActionKind::EditJob { .. }
-            | ActionKind::DatabaseTask { .. }
-            | ActionKind::Skip { .. }
-            | ActionKind::Rare { .. }
-            | ActionKind::Store { .. }
-            | ActionKind::Deploy { .. }
-            | ActionKind::Upgrade { .. }
-            | ActionKind::Spoil { .. }
-            | ActionKind::Tls { .. }
-            | ActionKind::SlowReads { .. }
-            | ActionKind::HangReads
-            | ActionKind::LoseLeader { .. }
-            | ActionKind::Defragment { .. }
-            | ActionKind::BreakStreams { .. } => client_of(&action.kind).is_some(),
+            ActionKind::Store { client, part, luck } => {
+                self.world().store.start(client, part, luck);
+                true
+            }
             #[cfg(test)]
             ActionKind::Idle { .. } => true,
-        }
-    }
-
-    /// Reverts what the beginning did.
-    const fn end_action(kind: &ActionKind) {
-        match *kind {
-            ActionKind::Define { .. }
-            | ActionKind::PlanJob { .. }
-            | ActionKind::EditJob { .. }
-            | ActionKind::DatabaseTask { .. }
-            | ActionKind::Skip { .. }
-            | ActionKind::Rare { .. }
-            | ActionKind::Store { .. }
-            | ActionKind::Deploy { .. }
-            | ActionKind::Upgrade { .. }
-            | ActionKind::Spoil { .. }
-            | ActionKind::Tls { .. }
-            | ActionKind::Defragment { .. }
-            | ActionKind::BreakStreams { .. }
-            | ActionKind::SlowReads { .. }
-            | ActionKind::HangReads
-            | ActionKind::LoseLeader { .. }
-            | ActionKind::Decay { .. }
-            | ActionKind::Metastore { .. } => {}
-            #[cfg(test)]
-            ActionKind::Idle { .. } => {}
+            ref other => client_of(other).is_some(),
         }
     }
 }

@@ -11,20 +11,23 @@ use crate::{
     workloads::actions::ActionRequest,
 };
 use quorate_core::random::Rng;
+use quorate_net::ClientError;
 use quorate_proto::{
     v1::{self as pb, client_request::Body as Ask},
     v2::{self, request::Body as AskV2},
 };
 use std::collections::VecDeque;
 
-/// The rule for outputs counts on one limit for all jobs.
-fn with_output_limit(mut request: Request) -> Request {
+/// The oracles of this level count on one output limit for all jobs, and on tasks that end with their leases.
+fn fit_for_stack(mut request: Request) -> Request {
     match &mut request {
         Request::V1(Ask::ApplyJob(pb::ApplyJobRequest { specification: Some(job), .. })) => {
             job.output_limit_bytes = OUTPUT_LIMIT_BYTES;
         }
         Request::V2(v2::Request { body: Some(AskV2::ApplyJob(apply)), .. }) => {
-            apply.definition.get_or_insert_default().output_limit_bytes = OUTPUT_LIMIT_BYTES;
+            let definition = apply.definition.get_or_insert_default();
+            definition.output_limit_bytes = OUTPUT_LIMIT_BYTES;
+            definition.disconnect = None;
         }
         _ => {}
     }
@@ -71,13 +74,13 @@ impl SimulatedClient {
                 return;
             }
 
-            let answer = self.ask_and_check(with_output_limit(action_request.request.clone())).await;
-            next = answer.and_then(|answer| action_request.next(&answer));
+            let answer = self.ask_and_check(fit_for_stack(action_request.request.clone())).await;
+            next = answer.ok().and_then(|answer| action_request.next(&answer));
         }
     }
 
-    /// Makes a request, and lets the oracles check the answer. `None`: it was refused, or its outcome is unknown.
-    async fn ask_and_check(&self, request: Request) -> Option<Answer> {
+    /// Makes a request, and lets the oracles check the answer.
+    pub(super) async fn ask_and_check(&self, request: Request) -> Result<Answer, ClientError> {
         let (v1, v2) = match request {
             Request::V1(ask) => (pb::ClientRequest { body: Some(ask) }, None),
             Request::V2(request) => (v1_form::of_request(&request), Some(request)),
@@ -98,17 +101,19 @@ impl SimulatedClient {
         let (reply, tail) = match ended {
             Ok(parts) => parts,
             Err(error) => {
-                world.history.ended(&mut world.ledger, &world.commits, asked, &Err(error));
-                return None;
+                world.history.ended(&mut world.ledger, &world.commits, asked, &Err(error.clone()));
+                return Err(error);
             }
         };
 
-        let body = reply.body.clone().expect("the library hands out no empty reply");
-        world.history.ended(&mut world.ledger, &world.commits, asked, &Ok(body));
+        // A request that only `quorate.v2` has is answered in the tail.
+        if let Some(body) = reply.body.clone() {
+            world.history.ended(&mut world.ledger, &world.commits, asked, &Ok(body));
+        }
 
         // All masters of this level know tails.
         let answer = Answer { reply, tail: Some(tail), ..Answer::default() };
         world.commits.reference.definitions.answered(&mut world.ledger, request, &answer);
-        Some(answer)
+        Ok(answer)
     }
 }

@@ -75,6 +75,7 @@ impl SimulatedClient {
         let duration_ms = self.simulation.world().plan.duration_ms;
         self.act_until(&mut actions, duration_ms).await;
         self.simulation.world().clients_busy -= 1;
+        self.run_store_processes().await;
 
         // Its streams go on until the end of the run.
         if !self.streams.is_empty() {

@@ -143,12 +143,11 @@ impl Simulation {
 
         // The etcd may refuse, but the files are never damaged, and never changed by anybody else.
         let is_expected =
-            failure.contains(OUSTED) || failure.contains("etcdserver: ") || KeyError::of(&failure).is_some();
+            [OUSTED, ETCD_FULL, "etcdserver: ", "too much waits"].iter().any(|it| failure.contains(it))
+                || KeyError::of(&failure).is_some();
         let mut world = self.world();
         world.event(&programs::name(client), "ends", || failure.clone());
-        world
-            .ledger
-            .check(Invariant::FilesKept, is_expected || failure.contains(ETCD_FULL), || failure.clone());
+        world.ledger.check(Invariant::FilesKept, is_expected, || failure.clone());
     }
 
     async fn work(

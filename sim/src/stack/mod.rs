@@ -49,6 +49,7 @@ mod settle;
 mod streams;
 mod tapes;
 mod tls;
+mod vector_store;
 mod workers;
 
 pub mod run;
@@ -59,7 +60,7 @@ use crate::{
     oracle::{Invariant, Ledger, ProcessRules},
     plan::{Action, CorePlan, Operation, Plan, RunPlan, ServiceStep, Settings},
     record::outcome::Sink,
-    workloads::{requests::RequestBuilder, segments::SharedRows},
+    workloads::{requests::RequestBuilder, segments::SharedRows, vector_store::Store},
 };
 use commits::Commits;
 use core::hash::Hasher;
@@ -128,6 +129,8 @@ struct World {
     history: History,
     /// The rows that clients write.
     rows: SharedRows,
+    /// The processes of the vector store.
+    store: Store,
     /// The tasks that really run.
     process_rules: ProcessRules,
     /// The machines of the masters.
@@ -309,6 +312,7 @@ impl Simulation {
             history: History::default(),
             process_rules: ProcessRules::default(),
             rows: SharedRows::default(),
+            store: Store::new(plan.seed),
             masters,
             executors,
             processes: BTreeMap::new(),

@@ -69,6 +69,7 @@ impl Simulation {
             (world.settling, world.core) = (true, Some(core.clone()));
             world.event("", "settle", || format!("the faults are over for {core:?}"));
             world.mend_links(&core);
+            world.store.settle();
 
             for client in world.clients_with_programs() {
                 world.resume_program(client);

@@ -57,6 +57,7 @@ impl Simulation {
                 let apart = world.differing_replicas(&core, begun, looks.front().copied());
                 let open = open_jobs(&world.commits);
                 let changing = world.joining().or_else(|| world.scaling()).or_else(|| world.changing(&core));
+                let changing = changing.or_else(|| world.store.unsettled());
                 (open, apart, world.clients_busy, world.idle(&core), changing)
             };
             let still = apart.is_none() && busy == 0 && idle.is_none() && changing.is_none();

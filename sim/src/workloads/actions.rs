@@ -10,7 +10,7 @@ use crate::{
     workloads::{
         jobs::{self, one_in, pick},
         migration::operator,
-        rare_requests, website,
+        rare_requests, variations, website,
     },
 };
 use pb::{client_reply::Body, client_request::Body as Ask};
@@ -24,6 +24,8 @@ pub(crate) struct ActionRequest {
     pub(crate) request: Request,
     /// The action, if the answer may lead to its second request.
     goes_on: Option<ActionKind>,
+    /// The jobs that an earlier answer has listed.
+    listed: Vec<String>,
     /// The run of a process of the vector store that has made the request, if one has.
     pub(crate) store_run: Option<u64>,
 }
@@ -55,12 +57,12 @@ impl ActionRequest {
             #[cfg(test)]
             ActionKind::Idle { .. } => unreachable!("no client carries this action out"),
         };
-        Self { request, goes_on: Some(action.clone()), store_run: None }
+        Self { request, goes_on: Some(action.clone()), listed: Vec::new(), store_run: None }
     }
 
     /// A request of a process of the vector store.
     pub(crate) const fn of_store(run: u64, request: Request) -> Self {
-        Self { request, goes_on: None, store_run: Some(run) }
+        Self { request, goes_on: None, listed: Vec::new(), store_run: Some(run) }
     }
 
     /// Whether the request needs a session.
@@ -78,7 +80,10 @@ impl ActionRequest {
 
         let request = match (self.goes_on.as_ref()?, answer.reply.body.as_ref()?) {
             (&ActionKind::EditJob { edit, luck, .. }, Body::Job(status)) => {
-                edited(edit, luck, status, &tail)?
+                edited(edit, luck, status, &tail, &self.listed)?
+            }
+            (&ActionKind::EditJob { edit: JobEdit::Vary, luck, .. }, Body::ListJobs(list)) => {
+                return self.about_one_of(list, luck);
             }
             (&ActionKind::DatabaseTask { luck, .. }, _) => Request::V1(operator::database_task(luck)),
             (&ActionKind::Skip { luck, .. }, Body::ListSources(list)) => {
@@ -89,7 +94,22 @@ impl ActionRequest {
             }
             _ => return None,
         };
-        Some(Self { request, goes_on: None, store_run: None })
+        Some(Self { request, goes_on: None, listed: Vec::new(), store_run: None })
+    }
+
+    /// Makes any request about a listed job, or reads it in order to vary its definition.
+    fn about_one_of(&self, list: &pb::ListJobsReply, luck: u32) -> Option<Self> {
+        let draws = &mut Rng::new(luck.into(), 5);
+        let listed =
+            Vec::from_iter(list.jobs.iter().filter_map(|status| Some(status.job.as_ref()?.id.clone())));
+        let id = listed.get(draws.any() as usize % listed.len().max(1))?.clone();
+
+        let (ask, goes_on) = if one_in(draws, 3) {
+            (variations::request_about(draws, &id)?, None)
+        } else {
+            (pb::GetJobRequest { id, ..Default::default() }.into(), self.goes_on.clone())
+        };
+        Some(Self { request: Request::V1(ask), goes_on, listed, store_run: None })
     }
 }
 
@@ -175,12 +195,18 @@ fn begin_edit(edit: JobEdit, luck: u32) -> Ask {
             pb::GetJobRequest { id, stale: one_in(draws, 5), ..Default::default() }.into()
         }
         JobEdit::Remove => pb::CancelJobRequest { request_id: None, id, timeout_ms: 10 }.into(),
-        JobEdit::List => pb::ListJobsRequest::default().into(),
+        JobEdit::List | JobEdit::Vary => pb::ListJobsRequest::default().into(),
     }
 }
 
 /// The request that a user makes of the status of a service.
-fn edited(edit: JobEdit, luck: u32, status: &pb::JobStatus, tail: &v2::ReplyTail) -> Option<Request> {
+fn edited(
+    edit: JobEdit,
+    luck: u32,
+    status: &pb::JobStatus,
+    tail: &v2::ReplyTail,
+    listed: &[String],
+) -> Option<Request> {
     let v2::Job { id, definition, .. } = v2::Job::new(status.clone(), tail);
     let mut definition = definition?;
 
@@ -197,6 +223,13 @@ fn edited(edit: JobEdit, luck: u32, status: &pb::JobStatus, tail: &v2::ReplyTail
         }
         JobEdit::Remove => {
             return Some(Request::V1(pb::DeleteJobRequest { request_id: None, id }.into()));
+        }
+        JobEdit::Vary => {
+            let draws = &mut Rng::new(luck.into(), 6);
+            // A batch job cannot be changed, so its variation is a new job.
+            let is_batch = definition.r#type() == v2::JobType::Batch && definition.schedule.is_none();
+            let id = if is_batch || one_in(draws, 8) { format!("copy-{}", draws.range(0, 5)) } else { id };
+            return variations::apply_varied(draws, &id, &definition, listed).map(Request::V2);
         }
         JobEdit::List => return None,
     }

@@ -93,7 +93,8 @@ fn without_environment(step: JobStep, luck: u32) -> Ask {
         }
         JobStep::Delete => pb::DeleteJobRequest { request_id: None, id: any }.into(),
         JobStep::Service => service(draws),
-        JobStep::Steady => steady(),
+        JobStep::Steady if luck < 2 => steady(1_500, [600_000; 2]),
+        JobStep::Steady => steady(pick(draws, &[20, 100, 200]), pick(draws, &[[600_000; 2], [100, 700]])),
         JobStep::Batch => batch(pick(draws, &BATCHES), draws, None),
         JobStep::Schedule => {
             let id = pick(draws, &[SCHEDULES[0], SCHEDULES[0], SCHEDULES[1]]);
@@ -326,10 +327,11 @@ fn service(draws: &mut Rng) -> Ask {
     apply(id, draws, &plan, pb::JobOptions { after, ..options })
 }
 
-/// Its `healthy_for` outlasts a heartbeat, so that a drain has to wait for it.
-fn steady() -> Ask {
-    let plan = JobPlan { service: true, tasks: 3, run_ms: [600_000; 2], ..JobPlan::default() };
-    let update = Some(pb::UpdatePolicy { healthy_for_ms: 1_500, ..Default::default() });
+/// A service that fits anywhere. If `healthy_for` outlasts a heartbeat, a drain has to wait for it.
+fn steady(healthy_for_ms: u64, run_ms: [u64; 2]) -> Ask {
+    let fail_ppm = if run_ms[0] < 600_000 { 1_000_000 } else { 0 };
+    let plan = JobPlan { service: true, tasks: 3, run_ms, fail_ppm, ..JobPlan::default() };
+    let update = Some(pb::UpdatePolicy { healthy_for_ms, ..Default::default() });
     let options = Some(Box::new(pb::JobOptions { update, ..Default::default() }));
 
     let specification = Some(pb::JobSpecification { stop_timeout_ms: 300, options, ..plan.specification() });

@@ -6,6 +6,7 @@
 //! | Module | Workload |
 //! |---|---|
 //! | [`jobs`] | Services, batch jobs, schedules and custom job types. |
+//! | [`variations`] | Any request about the jobs that exist, with values from the schema. |
 //! | [`website`] | A service that must stay available in a cluster with no spare capacity. |
 //! | [`etcd_client`] | Keys, transactions, leases and locks of the etcd API. |
 //! | [`election`] | Candidates that use the leader election library. |
@@ -28,5 +29,6 @@ pub(crate) mod rare_requests;
 pub mod requests;
 pub mod segments;
 pub(crate) mod users;
+pub(crate) mod variations;
 pub(crate) mod vector_store;
 pub(crate) mod website;

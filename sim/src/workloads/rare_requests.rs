@@ -22,7 +22,7 @@ use quorate_proto::{
 };
 
 /// The collection with several channels.
-const WIDE: &str = "wide";
+pub(crate) const WIDE: &str = "wide";
 /// A quota that no key fits into, and one that no run reaches.
 const QUOTAS: [u64; 2] = [1, 1 << 40];
 

@@ -7,7 +7,8 @@ use crate::{
         election::Election,
         etcd_client::EtcdClient,
         migration::Migration,
-        segments::{Rows, SharedRows},
+        rare_requests::WIDE,
+        segments::{COLLECTION, Rows, SharedRows},
     },
 };
 use prost::bytes::Bytes;
@@ -154,10 +155,13 @@ impl RequestBuilder {
 
     /// The client got an answer about rows or timestamps: it writes what it may.
     pub fn answered(&self, ledger: &mut Ledger, answer: &Body) {
+        let is_of_others =
+            matches!(answer, Body::Collection(it) if [COLLECTION, WIDE].contains(&it.name.as_str()));
+
         let mut participants = self.rows.participants();
         if participants.has_asked(&self.name) {
             participants.answered(ledger, &self.name, answer);
-        } else {
+        } else if !is_of_others {
             self.rows.lock().answered(ledger, &self.name, answer);
         }
     }

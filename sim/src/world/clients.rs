@@ -374,6 +374,7 @@ impl World {
 /// Whether no request of `quorate.v1` can stand for this one.
 fn needs_v2_request(request: &v2::Request) -> bool {
     match &request.body {
+        Some(AskV2::PlanJob(plan)) if plan.only_new => true,
         Some(
             AskV2::ApplyJob(v2::ApplyJobRequest { definition, .. })
             | AskV2::PlanJob(v2::PlanJobRequest { definition, .. }),

@@ -272,11 +272,11 @@ impl World {
         self.step_master(at, Input::DiskDamaged);
     }
 
-    /// Checks that running nodes have replaced the damaged data that they were told about, if they had enough time.
+    /// Checks that running nodes have replaced the damaged data that they were told about, if they had enough time. This runs
+    /// before any fault begins or ends, so it sees everything that hinders a node.
     pub(super) fn damage_is_mended(&mut self) {
-        for master in &self.masters {
-            let Some(told) = &master.told_damage else { continue };
-            let had_time = self.time.saturating_sub(told.time) >= MEND_MS * MILLISECOND;
+        for master in &mut self.masters {
+            let Some(told) = &mut master.told_damage else { continue };
             let hindered = master.pauses + master.stalls + master.full > 0
                 || !master.slow.is_empty()
                 || !master.steps.is_empty()
@@ -286,7 +286,10 @@ impl World {
                 .node
                 .as_ref()
                 .is_some_and(|node| node.state().index() >= told.last.min(node.raft().last_index()));
-            if told.run != master.run || hindered || !carried || !had_time {
+            if hindered || !carried {
+                told.time = self.time;
+            }
+            if told.run != master.run || self.time.saturating_sub(told.time) < MEND_MS * MILLISECOND {
                 continue;
             }
             let image = &master.disk.image;

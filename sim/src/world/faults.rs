@@ -19,6 +19,7 @@ impl World {
         if self.settling {
             return;
         }
+        self.damage_is_mended();
         let planned = self.plan.faults[fault].clone();
         let ends = self.time + planned.for_ms * MILLISECOND;
         self.mark(50, fault as u8, 0, &[]);
@@ -241,6 +242,7 @@ impl World {
         if self.settling || !self.active.remove(&fault) {
             return;
         }
+        self.damage_is_mended();
         self.mark(51, fault as u8, 0, &[]);
         self.note("fault end", || fault.to_string());
         self.uncut(fault);

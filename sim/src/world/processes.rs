@@ -53,6 +53,9 @@ impl World {
             if self.unleased.contains(&attempt) {
                 // It may have several processes in a row, of which the masters hear of any one's end.
                 oracles.process_rules.ordered(&attempt);
+                if specification.options().health.is_none() {
+                    oracles.process_rules.passed(&attempt);
+                }
             } else {
                 oracles.process_rules.start(&mut self.ledger, place, &attempt, slots);
                 oracles.process_rules.deadline(

@@ -6,6 +6,7 @@ use crate::{
         endpoint::Endpoint,
         event::{Event, Origin},
         random::{Purpose, again, chance, draw, within},
+        schema,
         time::MILLISECOND,
         v1_form,
         wire::{self, Answer, Either},
@@ -43,11 +44,11 @@ impl World {
         }
         let (request, in_v2) = match Either::<pb::ClientRequest, v2::Request>::decode(bytes.clone()) {
             Ok(Either::V1(request)) => {
-                option_coverage::note_request(option_coverage::V1_REQUEST, &request);
+                option_coverage::note_request(schema::V1_REQUEST, &request);
                 (request, None)
             }
             Ok(Either::V2(in_v2)) => {
-                option_coverage::note_request(option_coverage::V2_REQUEST, &in_v2);
+                option_coverage::note_request(schema::V2_REQUEST, &in_v2);
                 (v1_form::of_request(&in_v2), Some(in_v2))
             }
             Err(error) => {

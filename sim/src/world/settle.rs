@@ -48,6 +48,7 @@ impl World {
         let core = self.core();
         self.core = Some(core.clone());
         let leader = self.leader();
+        self.damage_is_mended();
         self.settling = true;
         if let Some(cost) = &mut self.cost {
             cost.stop();

@@ -201,9 +201,12 @@ impl World {
     /// Checks the messages of a master that takes no part.
     pub(super) fn check_diverged_sends(&mut self, at: usize, envelope: &pb::Envelope) {
         let Some(divergence) = self.masters[at].divergence else { return };
+        // A vote is sent only when it is durable, so it may have been cast before the node knew.
+        let is_new_vote = self.masters[at].last_sound_vote < Term(envelope.term);
         let elects = match &envelope.body {
-            Some(Peer::Vote(_) | Peer::PreVote(_) | Peer::Append(_) | Peer::Heartbeat(_)) => true,
-            Some(Peer::VoteReply(reply)) => reply.granted,
+            Some(Peer::PreVote(_) | Peer::Append(_) | Peer::Heartbeat(_)) => true,
+            Some(Peer::Vote(_)) => is_new_vote,
+            Some(Peer::VoteReply(reply)) => reply.granted && is_new_vote,
             _ => false,
         };
         self.ledger.check(Invariant::DoubterQuiet, !elects, || {
@@ -219,7 +222,12 @@ impl World {
         reply: &pb::ClientReply,
     ) {
         let Some(divergence) = self.masters[at].divergence else { return };
-        let serves = is_stale_read(request) && !matches!(reply.body, Some(Body::Refusal(_)) | None);
+        // It still says what it knows about itself, and where clients find the other masters.
+        let serves = is_stale_read(request)
+            && !matches!(
+                reply.body,
+                Some(Body::Refusal(_) | Body::Status(_) | Body::GetLeader(_) | Body::ListMembers(_)) | None
+            );
         self.ledger.check(Invariant::DoubterQuiet, !serves, || {
             format!("node {} takes no part ({divergence:?}), and answers {request:?}", at + 1)
         });

@@ -132,6 +132,9 @@ impl World {
             master.batch = None;
         }
         (master.led, master.divergence) = (node.raft().role() == Role::Leader, node.divergence());
+        if master.divergence.is_none() && node.raft().hard_state().vote.is_some() {
+            master.last_sound_vote = node.raft().term();
+        }
         let now = master.clock.now(self.time);
         master.ended_at = node.raft().last_index();
         master.handed_over = node.raft().transferring().is_some();
@@ -327,7 +330,11 @@ impl World {
             oracles.duties.stepped(&mut self.ledger, master, now, (&self.timing, &flow));
             oracles.watchers.stepped(&mut self.ledger, &oracles.reference, &self.masters, at);
             disk_space::stepped(&mut self.ledger, master);
-            self.availability.follow(&mut self.ledger, &oracles.reference.state);
+            self.availability.follow(
+                &mut self.ledger,
+                &oracles.reference.state,
+                master.disk.image.hard_state.term,
+            );
             for claim in core::mem::take(&mut oracles.reference.jobs.claims) {
                 oracles.process_rules.claimed(&mut self.ledger, &claim);
             }

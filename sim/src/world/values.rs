@@ -10,6 +10,7 @@ use crate::{
     machines::{disk::StoredSnapshot, value_files::ValueNews},
     metrics::marks::SimMark,
     oracle::Invariant,
+    plan::Operation,
 };
 use bytes::Bytes;
 use quorate_core::{
@@ -98,6 +99,11 @@ impl World {
         let troubled =
             self.masters.iter().filter(|it| it.values.hangs_until > since || it.values.slow.is_some());
         let is_only_fault = self.plan.faults.is_empty() && self.masters.len() >= 3 && troubled.count() == 1;
+        // A transfer may hand the lead back to it, and a split vote may take up very short timeouts.
+        let is_only_fault = is_only_fault && self.plan.masters.timing_ms[1] >= 250 && {
+            let mut operations = self.plan.clients.iter().flat_map(|client| &client.operations);
+            !operations.any(|it| matches!(it.operation, Operation::TransferLeader { .. }))
+        };
         if is_only_fault && u128::from(self.time - since) > 2 * self.timing.election_max.as_nanos() {
             let leader = self.leader();
             self.masters[at].values.held_since = None;

@@ -19,6 +19,8 @@ pub(super) struct Attempt {
     pub(super) version: u32,
     pub(super) file: Arc<JobFile>,
     pub(super) assigned_at: Time,
+    /// When the attempt last had to wait for others to start on its executor, or else when it was assigned.
+    pub(super) queued_at: Time,
     /// When the masters first listed the attempt as online.
     pub(super) online_at: Option<Time>,
     /// Whether the masters list the attempt as assigned or online.
@@ -61,6 +63,7 @@ impl Attempt {
             version: task.version,
             file,
             assigned_at: judge.now,
+            queued_at: judge.now,
             online_at: None,
             is_listed: true,
             may_stop: false,

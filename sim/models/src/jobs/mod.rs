@@ -226,6 +226,7 @@ impl Jobs {
     }
 
     pub(crate) fn check_deadlines(&mut self, judge: &mut Judge<'_>, fleet: &Failover) {
+        self.note_queued_attempts(judge);
         for id in &self.open {
             let attempt = &self.attempts[id];
             stops::check_deadlines(judge, fleet, id, attempt);

@@ -27,7 +27,9 @@ impl Jobs {
             }
             JobState::Unspecified | JobState::Created | JobState::Running => return,
         };
-        judge.check(Promise::OutcomeJustified, has_cause, || {
+        let may_be_timeout = state == JobState::Failed && self.time_limit(job).is_some();
+        let promise = if may_be_timeout { Promise::TimeLimited } else { Promise::OutcomeJustified };
+        judge.check(promise, has_cause, || {
             format!(
                 "job {id} goes from {:?} to {state:?}, and no request, failure or limit explains that",
                 before.state
@@ -121,6 +123,18 @@ impl Jobs {
     pub(super) fn check_outcome_deadlines(&self, judge: &mut Judge<'_>, id: &JobId, job: &Job) {
         let calm = judge.calm.of_masters();
         let state = job.status.state;
+        if let Some(limit) = self.time_limit(job).filter(|_| job.is_active()) {
+            judge.check_masters_deadline(Promise::TimeLimited, (job.created.latest, limit), || {
+                format!("job {id} has reached its time limit, and is {state:?}")
+            });
+        }
+        for (canceled, timeout) in job.cancellations.iter().filter(|_| job.ended.is_none()) {
+            let allowed = if state == JobState::Canceling { *timeout } else { Duration::ZERO };
+            judge.check_masters_deadline(Promise::OutcomePrompt, (canceled.latest, allowed), || {
+                format!("job {id} was canceled, and is {state:?}")
+            });
+        }
+
         let mut expect = |due, what: &str| {
             judge.check_deadline(Promise::OutcomePrompt, calm, due, || {
                 format!("job {id} {what}, and is {state:?}")
@@ -135,13 +149,6 @@ impl Jobs {
                 .for_each(|keep| expect((ended.latest, keep), "has outlived its keep period"));
         }
 
-        for (canceled, timeout) in &job.cancellations {
-            let allowed = if state == JobState::Canceling { *timeout } else { Duration::ZERO };
-            expect((canceled.latest, allowed), "was canceled");
-        }
-        if let Some(limit) = self.time_limit(job).filter(|_| job.is_active()) {
-            expect((job.created.latest, limit), "has reached its time limit");
-        }
         if job.tasks.values().any(|task| task.status.state == TaskState::Failed) {
             expect(at_once, "has a task without retries");
         }

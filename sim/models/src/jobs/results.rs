@@ -235,7 +235,7 @@ pub(super) fn check_deadlines(judge: &mut Judge<'_>, fleet: &Failover, id: &Atte
     let calm = fleet.calm_of(judge, attempt.executor);
     let Some(process) = attempt.process else {
         // An older attempt of the task may have to be killed first.
-        let waiting = (attempt.assigned_at, judge.settings.kill + judge.settings.preparation);
+        let waiting = (attempt.queued_at, judge.settings.kill + judge.settings.preparation);
         return judge.check_deadline(Promise::StartPrompt, calm, waiting, || {
             format!("{id} is assigned to executor {}, and is not started", attempt.executor)
         });

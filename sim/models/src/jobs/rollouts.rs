@@ -1,12 +1,12 @@
 //! A rolling update fails or is rolled back only for a cause, succeeds only when it has, and does not stall.
 
-use super::{Job, Jobs};
+use super::{Job, Jobs, attempt::Attempt, attempts_of};
 use crate::{
     judge::{Judge, Promise},
     status::{Accepted, JobStatus},
 };
 use core::time::Duration;
-use quorate_core::types::JobId;
+use quorate_core::types::{AttemptId, JobId, Time};
 use quorate_proto::{
     v1::{JobAction, TaskState},
     v2::RolloutKind,
@@ -62,7 +62,7 @@ impl Jobs {
             let deadline = Duration::from_millis(policy.deadline_ms);
             // An update also fails if its image cannot be pulled.
             let has_cause = job.has_failed_in_rollout
-                || judge.may_have_elapsed(job.rollout_began, deadline)
+                || judge.may_have_elapsed(self.last_progress(judge, id, job, before), deadline)
                 || before.file.has_image
                 || job.may_have_old_deadline;
             judge.check(Promise::RollbackJustified, has_cause, || {
@@ -91,6 +91,36 @@ impl Jobs {
                 )
             });
         }
+    }
+
+    /// The earliest time from which the deadline of an update counts. Each further task that becomes available renews it.
+    fn last_progress(&self, judge: &Judge<'_>, id: &JobId, job: &Job, before: &JobStatus) -> Time {
+        let healthy_for = Duration::from_millis(before.file.update.healthy_for_ms);
+        let is_current = |attempt: &&Attempt| attempt.version == before.version;
+
+        // A restart makes tasks of the current version outdated too.
+        let calm = judge.calm.of_all_machines();
+        let is_available = |(id, attempt): &(&AttemptId, &Attempt)| {
+            let is_proven = |at: Time| {
+                calm <= at
+                    && job.reconfigured_at.max(at + judge.longest(healthy_for)) < judge.earliest_acceptance()
+            };
+            is_current(attempt)
+                && id.epoch.0 > job.restart_allowed.0
+                && attempt.live_process().is_some_and(|process| !process.is_signaled())
+                && !attempt.may_stop
+                && attempt.online_at.is_some_and(is_proven)
+        };
+        let available = self.listed_attempts(id).filter(is_available).count();
+
+        // No earlier than this can so many tasks have been available at once.
+        let all = self.attempts.range(attempts_of(id)).map(|(_, attempt)| attempt).filter(is_current);
+        let mut starts = Vec::from_iter(all.map(|attempt| attempt.assigned_at));
+        starts.sort_unstable();
+        let last = available.checked_sub(1).filter(|_| before.rollout == RolloutKind::Change);
+        last.map_or(job.rollout_began, |last| {
+            job.rollout_began.max(starts[last] + judge.shortest(healthy_for))
+        })
     }
 
     pub(super) fn check_rollout_deadlines(&self, judge: &mut Judge<'_>, id: &JobId, job: &Job) {

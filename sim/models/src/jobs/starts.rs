@@ -8,6 +8,7 @@ use crate::{
 use core::time::Duration;
 use quorate_core::types::{AttemptId, ExecutorId, Time};
 use quorate_proto::v1::TaskState;
+use std::collections::BTreeMap;
 
 /// The masters wait this long before they place a task again that an executor has handed back.
 const HANDBACK_PAUSE: Duration = Duration::from_millis(quorate_core::limits::REFUSED_WAIT_MS);
@@ -42,6 +43,25 @@ impl Jobs {
                 judge.check_deadline(Promise::StartPrompt, calm, (since, allowed), || {
                     format!("task {id}/{number} is pending, although executor {executor} has capacity for it")
                 });
+            }
+        }
+    }
+
+    /// An executor starts a limited number of tasks at once.
+    pub(super) fn note_queued_attempts(&mut self, judge: &Judge<'_>) {
+        let mut starting = BTreeMap::<ExecutorId, usize>::new();
+        for attempt in self.open.iter().map(|id| &self.attempts[id]) {
+            if attempt.is_listed && attempt.live_process().is_some_and(|process| process.started_at.is_none())
+            {
+                *starting.entry(attempt.executor).or_default() += 1;
+            }
+        }
+
+        starting.retain(|_, count| *count >= judge.settings.concurrent_starts);
+        for id in &self.open {
+            let attempt = self.attempts.get_mut(id).expect("every open attempt is known");
+            if starting.contains_key(&attempt.executor) {
+                attempt.queued_at = judge.now;
             }
         }
     }

@@ -177,9 +177,7 @@ impl Contact {
             // A message from the node's former cluster is ignored.
             Input::Peer(envelope) if envelope.cluster != master.cluster.0 => {}
             // A new directory is accepted only when it is known, and the old one not any more.
-            Input::Peer(envelope)
-                if !matches!(envelope.body, Some(Body::Hello(_)))
-                    && !node.identity().hears(NodeId(envelope.from), StorageId(envelope.storage)) => {}
+            Input::Peer(envelope) if !is_accepted(node, envelope) => {}
             Input::Peer(envelope) => {
                 view.asked_to_lead(node, envelope);
                 view.flow.hears(envelope, now);
@@ -343,6 +341,17 @@ impl Contact {
             view.leads = None;
         }
     }
+}
+
+/// A node follows a leader on a new directory as soon as it has heard of it, but counts its responses only later.
+fn is_accepted(node: &Node, envelope: &pb::Envelope) -> bool {
+    let (from, storage) = (NodeId(envelope.from), StorageId(envelope.storage));
+    let is_leader =
+        matches!(envelope.body, Some(Body::Append(_) | Body::Heartbeat(_) | Body::SnapshotChunk(_)));
+
+    matches!(envelope.body, Some(Body::Hello(_)))
+        || node.identity().hears(from, storage)
+        || (is_leader && node.identity().known().get(&from) == Some(&storage))
 }
 
 impl NodeView {

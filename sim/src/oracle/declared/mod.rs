@@ -7,7 +7,6 @@ mod placement;
 mod preemption;
 mod service_capacity;
 mod system;
-mod time_limits;
 
 pub(super) use changes::told;
 pub(super) use engine::change_of;
@@ -46,8 +45,6 @@ struct Memory {
     unreached: BTreeSet<String>,
     /// The time of its last run.
     last_run: u64,
-    /// The cluster time of its creation.
-    created_ms: u64,
     /// The index of the last entry that has asked for its restart.
     restarted_at: u64,
 }
@@ -191,12 +188,10 @@ impl Declared {
             let new = || Memory {
                 unreached: job.options().after.iter().cloned().collect(),
                 good: 1,
-                created_ms: after.time().0,
                 ..Memory::default()
             };
             let memory = self.jobs.entry(id.clone()).or_insert_with(new);
             family::check(ledger, &step, (id, job), memory);
-            time_limits::check(ledger, &step, (id, job), memory);
             system::check(ledger, &step, (id, job));
             if is_active(job) {
                 changes::check_restart(ledger, &step, (id, job), memory, took_effect);

@@ -201,11 +201,11 @@ pub(super) fn suits_tail(state: &State, tail: Option<&v2::JobDefinition>, execut
         && forbidden.all(|it| executor.label(&it.label).is_none())
 }
 
-/// The expressions of simulated jobs are all prefixes.
+/// The expressions of simulated jobs are plain text, perhaps after a `^`.
 fn holds(selector: &pb::Selector, executor: &pb::Executor) -> bool {
     let value = executor.label(&selector.label);
     match selector.comparison() {
-        Comparison::Matches => value.is_some_and(|value| value.starts_with(&selector.values[0][1..])),
+        Comparison::Matches => value.is_some_and(|value| format!("^{value}").contains(&selector.values[0])),
         comparison => selector.values.iter().any(|it| Some(&**it) == value) == (comparison == Comparison::In),
     }
 }

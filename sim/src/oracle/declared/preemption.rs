@@ -52,11 +52,18 @@ impl Preemption {
     }
 
     pub(super) fn check(&mut self, ledger: &mut Ledger, step: &Step<'_>, took_effect: bool) {
-        if let Some(Ask::ChangeRegistry(request)) = step.request().filter(|_| took_effect)
-            && let Some(Change::SetPolicy(policy)) = &request.change
-        {
-            self.preemptible.remove(&policy.project);
-            self.preemptible.extend(policy.preemptible.then(|| policy.project.clone()));
+        if let Some(Ask::ChangeRegistry(request)) = step.request().filter(|_| took_effect) {
+            match &request.change {
+                Some(Change::SetPolicy(policy)) if policy.preemptible => {
+                    self.preemptible.insert(policy.project.clone());
+                }
+                Some(
+                    Change::SetPolicy(pb::ProjectPolicy { project, .. }) | Change::DeleteProject(project),
+                ) => {
+                    self.preemptible.remove(project);
+                }
+                _ => {}
+            }
         }
 
         let is_victim = |key: &RecordId| matches!(key, RecordId::Task(key) if is_preempted(step.after, key));
@@ -155,7 +162,14 @@ impl Preemption {
             let safe = Vec::from_iter(held.iter().filter(|it| !self.outranks(state, &task, it)));
             let chance = state.executors().find(|it| task.may_join(it, &all) && task.has_room(it, &safe));
             ledger.check(Invariant::PreemptsSoon, chance.is_none(), || {
-                step.says(format_args!("task {} could preempt on {chance:?}", task.key))
+                let executor = chance.map_or(0, |it| it.id);
+                let there = held.iter().filter(|it| it.task.executor == executor);
+                let there = Vec::from_iter(there.map(|it| (it.key.to_string(), it.rules())));
+                step.says(format_args!(
+                    "task {} with {:?} could preempt on executor {executor}, which has {there:?} and {others:?}",
+                    task.key,
+                    task.rules()
+                ))
             });
         }
     }

@@ -127,6 +127,9 @@ impl Invariant {
             | Self::LeaderKept
             | Self::LeaderElected
             | Self::LeaseRenewed => Rule::Liveness,
+            Self::RequestEffective => Rule::AnswerCommitted,
+            Self::RejectionJustified => Rule::ValidTaken,
+            Self::SummaryTrue => Rule::ListTrue,
             Self::ExpiryJustified => Rule::DeathLast,
             Self::ExpiryPrompt
             | Self::StatusPrompt

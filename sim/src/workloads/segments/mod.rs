@@ -7,6 +7,8 @@
 
 mod participants;
 
+pub(crate) use participants::COLLECTION;
+
 pub use participants::Participants;
 
 use crate::{

@@ -18,7 +18,7 @@ use quorate_proto::v1::{
 };
 use std::collections::{BTreeMap, VecDeque};
 
-const COLLECTION: &str = "vectors";
+pub(crate) const COLLECTION: &str = "vectors";
 
 /// Rows with room and a timestamp.
 #[derive(Clone, Debug)]

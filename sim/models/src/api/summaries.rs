@@ -1,0 +1,150 @@
+//! Lists and totals, which the masters keep up to date step by step, agree with a fresh count of the records.
+
+use super::{collections, partitions, records};
+use crate::judge::{Judge, Promise};
+use core::fmt::Debug;
+use quorate_core::{
+    level::V2_LEVEL,
+    state::State,
+    types::{ExecutorId, JobId, ParticipantId},
+};
+use quorate_proto::{
+    message,
+    v1::{self as pb, SegmentState, TaskState},
+    v2::{self, CopyState, PlaceStage, catalog_answer::Answer},
+};
+
+pub(super) fn check(judge: &mut Judge<'_>, state: &State) {
+    check_services(judge, state);
+
+    if state.feature_level() >= V2_LEVEL && collections(state).next().is_some() {
+        let places = Vec::from_iter(records(state, "places/"));
+        let segments = Vec::from_iter(records(state, "segments/"));
+
+        check_query_nodes(judge, state, &places);
+        check_garbage(judge, state, &places);
+        for collection in collections(state) {
+            check_channels(judge, state, &collection);
+            check_totals(judge, state, &collection, &segments);
+        }
+    }
+}
+
+fn compare<T: PartialEq + Debug>(judge: &mut Judge<'_>, what: &str, reported: &T, counted: &T) {
+    judge.check(Promise::SummaryTrue, reported == counted, || {
+        format!("the API reports {what} as {reported:?}, but the records say {counted:?}")
+    });
+}
+
+fn ask(state: &State, request: impl Into<v2::Request>) -> Option<Answer> {
+    state.query_v2(&request.into()).1.catalog?.answer
+}
+
+fn check_services(judge: &mut Judge<'_>, state: &State) {
+    for service in state.services() {
+        let Some(id) = JobId::parse(&service.job) else { continue };
+        let serves = |task: &&pb::Task| {
+            task.state() == TaskState::Online
+                && task.stopping.is_empty()
+                && !state.is_cut_off(ExecutorId(task.executor))
+        };
+        let serving = state.tasks(&id).map(|(_, task)| task).filter(serves).count() as u32;
+        compare(judge, &format!("the healthy tasks of job {id}"), &service.healthy, &serving);
+
+        let health = match serving {
+            0 => v2::Health::Down,
+            _ if serving < service.wanted => v2::Health::Degraded,
+            _ => v2::Health::Healthy,
+        };
+        compare(judge, &format!("the health of job {id}"), &service.health(), &health);
+    }
+}
+
+fn check_query_nodes(judge: &mut Judge<'_>, state: &State, places: &[v2::Place]) {
+    let status = |node: v2::QueryNode| {
+        let participant = state.participant(ParticipantId(node.participant)).filter(|_| !node.gone)?;
+        let mut status = message!(v2::QueryNodeStatus {
+            participant: node.participant,
+            name: participant.name.clone(),
+            address: participant.address.clone(),
+            memory_bytes: node.memory_bytes,
+            draining: node.draining,
+        });
+
+        for place in places {
+            for replica in place.copies.iter().filter(|it| it.node == node.participant) {
+                status.used_bytes += place.memory_bytes;
+                status.segments += 1;
+                status.loading += u64::from(replica.state() == CopyState::Loading);
+            }
+        }
+        Some(status)
+    };
+    let mut nodes = Vec::from_iter(records(state, "query-nodes/").filter_map(status));
+    nodes.sort_by_key(|node| node.participant);
+
+    let stays = |it: &&v2::Copy| matches!(it.state(), CopyState::Loading | CopyState::Loaded);
+    let lacking = places.iter().filter(|it| it.copies.iter().filter(stays).count() < it.replicas as usize);
+    let counted = message!(v2::ListQueryNodesReply { nodes: nodes, lacking: lacking.count() as u64 });
+
+    let reported = ask(state, v2::ListQueryNodesRequest::default());
+    compare(judge, "the query nodes", &reported, &Some(Answer::ListQueryNodes(counted)));
+}
+
+fn check_garbage(judge: &mut Judge<'_>, state: &State, places: &[v2::Place]) {
+    let Some(Answer::ListGarbage(page)) = ask(state, v2::ListGarbageRequest::default()) else { return };
+    let reported = Vec::from_iter(page.garbage.iter().map(|it| (it.segment, &it.location)));
+
+    let ended = places.iter().filter(|it| it.stage() == PlaceStage::Ended && it.copies.is_empty());
+    let mut counted = Vec::from_iter(ended.map(|it| (it.segment, &it.location)));
+    counted.sort_unstable();
+    if page.more {
+        counted.truncate(reported.len().max(1));
+    }
+    compare(judge, "the garbage", &reported, &counted);
+}
+
+fn check_channels(judge: &mut Judge<'_>, state: &State, collection: &pb::Collection) {
+    let request = message!(v2::ListChannelsRequest { collection: collection.name.clone() });
+    let Some(Answer::ListChannels(list)) = ask(state, request) else { return };
+
+    let reported = list.channels.iter().map(|it| (it.writer, &*it.writer_name, &*it.writer_address));
+    let owned =
+        Vec::from_iter(records(state, "channels/").filter(|it: &v2::Channel| it.collection == collection.id));
+    let counted = (0..collection.channels).map(|channel| {
+        let writer = owned.iter().find(|it| it.channel == channel).map_or(0, |it| it.writer);
+        let participant = state.participant(ParticipantId(writer));
+        participant.map_or((writer, "", ""), |it| (writer, &*it.name, &*it.address))
+    });
+    let what = format!("the writers of collection {}", collection.name);
+    compare(judge, &what, &Vec::from_iter(reported), &Vec::from_iter(counted));
+}
+
+fn check_totals(judge: &mut Judge<'_>, state: &State, collection: &pb::Collection, segments: &[pb::Segment]) {
+    for partition in partitions(state, collection.id) {
+        let own = || segments.iter().filter(|it| it.partition == partition.id);
+        let count = |wanted| own().filter(|it| it.state() == wanted).count() as u64;
+        let flushed = own().filter(|it| it.state() == SegmentState::Flushed);
+        let counted = [
+            own().map(|it| it.rows).fold(0, u64::saturating_add),
+            flushed.map(|it| it.rows).fold(0, u64::saturating_add),
+            count(SegmentState::Growing),
+            count(SegmentState::Sealed),
+            count(SegmentState::Flushing),
+            count(SegmentState::Flushed),
+        ];
+
+        let what = format!("the rows and segments of partition {}/{}", collection.name, partition.name);
+        let request = message!(v2::DescribePartitionRequest {
+            collection: collection.name.clone(),
+            name: partition.name.clone()
+        });
+        let reported = match ask(state, request) {
+            Some(Answer::Describe(description)) => description.statistics,
+            _ => None,
+        };
+        let reported =
+            reported.map(|it| [it.rows, it.stored_rows, it.growing, it.sealed, it.flushing, it.flushed]);
+        compare(judge, &what, &reported, &Some(counted));
+    }
+}

@@ -48,7 +48,7 @@ fn seeds_are_clean_and_every_oracle_looks() {
 #[cfg_attr(debug_assertions, ignore = "needs an optimised build: cargo xtask sim")]
 fn seeds_use_every_option_and_vary_every_setting() {
     let scratch = Scratch::new("options");
-    let listed = sim(&scratch, &["options", "--seeds", "0..150"]);
+    let listed = sim(&scratch, &["options", "--seeds", "0..200"]);
     assert_eq!(listed.status.code(), Some(0), "{}{}", out(&listed), error(&listed));
 }
 

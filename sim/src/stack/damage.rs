@@ -42,6 +42,8 @@ pub(super) struct Troubles {
     pub(super) rotten: bool,
     /// Whether the master has stopped at a value that it could not get back.
     pub(super) was_stuck: bool,
+    /// The commit index when it last returned with damaged files.
+    pub(super) decayed_at: u64,
     /// Whether the master has last started with an uncertain end of its log.
     pub(super) has_uncertain_tail: bool,
     /// For each damaged file its correct and its present content.

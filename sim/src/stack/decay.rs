@@ -13,14 +13,17 @@ const START_MS: u64 = 5_000;
 const LOOK_MS: u64 = 10;
 
 impl World {
-    /// Whether there are three masters or more, and each follows a leader and has a vote.
+    /// Whether there are three masters or more, and each follows a leader, has a vote and has got back what it lost.
     pub(super) fn all_are_well(&self) -> bool {
-        let takes_part = |status: &pb::StatusReply| status.leader != 0 && status.role() != pb::Role::NoVote;
+        let takes_part = |status: &pb::StatusReply, decayed_at| {
+            status.leader != 0 && status.role() != pb::Role::NoVote && status.commit_index > decayed_at
+        };
         let mut masters = self.masters.iter();
 
         masters.len() >= 3
             && masters.all(|it| {
-                it.up && it.handle.is_some() && it.status.as_ref().is_some_and(|(_, it)| takes_part(it))
+                let status = it.status.as_ref().filter(|_| it.up && it.handle.is_some());
+                status.is_some_and(|(_, status)| takes_part(status, it.troubles.decayed_at))
             })
     }
 
@@ -98,6 +101,8 @@ impl Simulation {
         }
 
         self.until(end_ms * MILLISECOND).await;
+        let committed = self.world().commits.reference.state.index().0;
+        self.world().masters[place].troubles.decayed_at = committed;
         self.bring_up(place);
         for _ in 0..START_MS / LOOK_MS {
             if self.world().masters[place].handle.is_some() {

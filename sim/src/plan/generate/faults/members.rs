@@ -275,7 +275,7 @@ pub(crate) fn moves(draft: &mut Draft) {
 /// On the stack level, a founder is away while all others are exchanged. It then knows no address that anybody still has,
 /// so it must answer on the connections that the new members open.
 pub(crate) fn all_others_exchanged(draft: &mut Draft) {
-    /// When the other founders are switched off for good.
+    /// When the other founders are switched off permanently.
     const EXCHANGED_MS: u64 = 5_000;
 
     draft.add_spares(2);

@@ -1,4 +1,4 @@
-//! A cluster loses its quorum for good when the faults end, and is recovered from one master.
+//! A cluster permanently loses its quorum when the faults end, and is recovered from one master.
 
 use crate::plan::{
     FaultKind::*,
@@ -23,7 +23,7 @@ pub(crate) fn recovery(draft: &mut Draft) {
     }
 }
 
-/// Executors with long leases are cut off for good, and continue tasks that the new cluster gives to others.
+/// Executors with long leases are cut off permanently, and continue tasks that the new cluster gives to others.
 fn orphans(draft: &mut Draft, client: u8) {
     draft.add_executors(3);
     draft.set_lease(draft.range(9_000, 20_000));

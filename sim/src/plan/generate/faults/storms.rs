@@ -49,7 +49,7 @@ pub(crate) fn everything(draft: &mut Draft) {
     storm(draft, &kinds::ALL.concat());
 }
 
-/// Directories are damaged. Their masters may also be wiped, break for good, or be stopped at the end.
+/// Directories are damaged. Their masters may also be wiped, break permanently, or be stopped at the end.
 pub(crate) fn damage(draft: &mut Draft) {
     storm(draft, kinds::DAMAGE);
 

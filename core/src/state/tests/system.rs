@@ -5,7 +5,7 @@ use super::{
     extended::extended,
     *,
 };
-use crate::{command::applied_specification, limits::JOB_TASKS};
+use crate::{command::applied_specification, limits::JOB_TASKS, offer};
 use pb::ExecutorDrain;
 
 /// A system job for the executors of these zones; for all if there are none.
@@ -71,6 +71,24 @@ fn a_system_task_leaves_a_drained_executor_last_and_returns_with_it() {
     assert_eq!(world.executors_of("logs"), []);
     world.drain(executor, ExecutorDrain::Unspecified);
     assert_eq!(world.executors_of("logs"), [executor.0]);
+}
+
+#[test]
+fn a_new_executor_is_told_that_its_first_task_is_a_system_task_if_it_reads_extensions() {
+    for reads_extensions in [false, true] {
+        let mut world = World::extending();
+        world.declare("logs", system("ship", &[]));
+
+        let mut labels = offer::labels(&[]);
+        labels.extend(
+            reads_extensions.then(|| pb::Pair { name: offer::DELAYS_STOPS.into(), value: "1".into() }),
+        );
+        let request = pb::RegisterExecutorRequest { slots: 1, incarnation: 7, labels, ..Default::default() };
+        world.client(Command::RegisterExecutor { request, ttl_ms: 5_000, grace_ms: 2_000 });
+
+        let task = TaskKey { job: JobId::parse("logs").unwrap(), number: 1 };
+        assert_eq!(world.state.launch(&task).unwrap().is_system(), reads_extensions);
+    }
 }
 
 #[test]

@@ -9,7 +9,7 @@ use crate::{
             controller::images,
             facts::{Kill, ReservationKind, Specification},
             lifecycle::versions,
-            tables::{Tables, hosts::Host},
+            tables::Tables,
         },
         shared::View,
         store::ValueError,
@@ -107,14 +107,16 @@ impl Tables {
         let ports = self.ports.all.get(key).map_or(&[][..], |it| &it.ports);
         let executor =
             self.jobs.task(key).and_then(|task| self.scheduler.hosts.get(ExecutorId(task.executor)));
-        resolve_extension(&mut specification, ports, executor.is_some_and(Host::reads_tails));
+        // A system task is placed at registration, when only the labels show that the executor reads extensions.
+        let reads_extension = executor.is_some_and(|host| host.offer.delays_stops || host.reads_tails());
+        resolve_extension(&mut specification, ports, reads_extension);
         Ok(Some(specification.released))
     }
 }
 
 /// Resolves the extension for an attempt with these ports, as far as possible into fields that every executor knows. What is left
 /// of it, the stop delay and the container, goes only to executors whose labels say that they know it.
-fn resolve_extension(specification: &mut Specification, ports: &[pb::Port], is_new_executor: bool) {
+fn resolve_extension(specification: &mut Specification, ports: &[pb::Port], reads_extension: bool) {
     if !specification.borrowed().is_extended() {
         return;
     }
@@ -143,7 +145,7 @@ fn resolve_extension(specification: &mut Specification, ports: &[pb::Port], is_n
         stop_delay_ms: extension.stop_delay_ms,
         ports: if extension.container.is_some() { ports.to_vec() } else { Vec::new() },
         container: extension.container,
-        system: extension.system && is_new_executor,
+        system: extension.system && reads_extension,
         ..Default::default()
     });
 }

@@ -17,7 +17,9 @@ pub(crate) struct Calm {
     expected: BinaryHeap<Reverse<(Time, Scope, Time)>>,
     /// For each scope, the end of the last fault that has begun.
     disturbed_until: BTreeMap<Scope, Time>,
-    /// The same for all masters and the network together.
+    /// When each machine last fell silent.
+    silent_since: BTreeMap<u8, Time>,
+    /// The end of the last fault for all masters and the network together.
     masters_disturbed_until: Time,
     /// The same for all machines and their links together.
     machines_disturbed_until: Time,
@@ -40,7 +42,7 @@ impl Calm {
             && from <= now
         {
             self.expected.pop();
-            self.begin_fault(scope, until);
+            self.begin_fault(scope, from, until);
         }
 
         let since = self.of_masters();
@@ -51,8 +53,9 @@ impl Calm {
         }
     }
 
-    fn begin_fault(&mut self, scope: Scope, until: Time) {
+    fn begin_fault(&mut self, scope: Scope, from: Time, until: Time) {
         let end = self.disturbed_until.entry(scope).or_default();
+        let was_undisturbed = *end <= from;
         *end = until.max(*end);
 
         match scope {
@@ -62,13 +65,20 @@ impl Calm {
             Scope::Executor(_) | Scope::Machine(_) => {
                 self.machines_disturbed_until = until.max(self.machines_disturbed_until);
             }
-            Scope::Leadership => {}
+            Scope::Silence(machine) if was_undisturbed => _ = self.silent_since.insert(machine, from),
+            Scope::Leadership | Scope::Silence(_) | Scope::WallClock => {}
         }
     }
 
     /// Since when no fault has disturbed exactly this scope, whatever the rest of the cluster does.
     pub(crate) fn undisturbed(&self, scope: Scope) -> Time {
         self.disturbed_until.get(&scope).copied().unwrap_or_default()
+    }
+
+    /// Whether nothing that a machine has sent between these times can have arrived.
+    pub(crate) fn was_silent(&self, machine: u8, from: Time, to: Time) -> bool {
+        self.silent_since.get(&machine).is_some_and(|since| *since < from)
+            && to < self.undisturbed(Scope::Silence(machine))
     }
 
     pub(crate) fn of_masters(&self) -> Time {

@@ -1,16 +1,21 @@
-//! Elections: a leader is replaced only for a cause, and a healthy quorum soon has a leader.
+//! Elections: a leader is replaced only for a cause, a healthy quorum soon has a leader, and priorities count.
 
 use crate::{
     judge::{Judge, Promise},
     observation::Scope,
 };
 use quorate_core::types::{Term, Time};
+use quorate_proto::v1 as pb;
 use std::collections::BTreeMap;
 
 /// For this many election timeouts after a fault, its consequences may still cause an election.
 const AFTERMATH_TIMEOUTS: u32 = 4;
 /// Votes can split, and failed elections back off, so an election may take this many election timeouts.
 const ELECTION_TIMEOUTS: u32 = 12;
+/// A master with a negative priority waits for this many election timeouts before it campaigns.
+const LAST_RESORT_TIMEOUTS: u32 = 11;
+/// Leadership moves to a preferred voter after three election timeouts. Earlier moves make that up to four times longer.
+const PREFERENCE_TIMEOUTS: u32 = 14;
 
 #[derive(Clone, Copy, PartialEq)]
 struct Leader {
@@ -32,9 +37,38 @@ pub(crate) struct Election {
     lost_at: Option<Time>,
     /// Passed on from one leader to the next, unless a fault lies between them.
     first_elected_at: Option<Time>,
+    members: Vec<pb::MemberRecord>,
+    members_changed_at: Time,
+    /// The last time at which a voter had a higher priority than the leader.
+    outranked_at: Option<Time>,
 }
 
 impl Election {
+    /// Returns whether nothing but priorities has changed.
+    pub(crate) fn set_members(&mut self, now: Time, members: &[pb::MemberRecord]) -> bool {
+        let without_priority = |member: &pb::MemberRecord| pb::MemberRecord { priority: 0, ..member.clone() };
+        let is_same = self.members.iter().map(without_priority).eq(members.iter().map(without_priority));
+
+        self.note_rank(now);
+        self.members = members.to_vec();
+        self.members_changed_at = now;
+        is_same
+    }
+
+    /// A voter that should lead instead of the leader.
+    fn preferred_voter(&self) -> Option<u64> {
+        let leader = u64::from(self.leader?.master) + 1;
+        let own = self.members.iter().find(|it| it.id == leader)?.priority;
+        let mut voters = self.members.iter().filter(|it| it.part() == pb::MemberPart::Voter);
+        voters.find(|it| it.priority > own && it.priority >= 0).map(|it| it.id)
+    }
+
+    fn note_rank(&mut self, now: Time) {
+        if self.preferred_voter().is_some() {
+            self.outranked_at = Some(now);
+        }
+    }
+
     pub(crate) fn leader_since(&self) -> Option<Time> {
         self.leader.map(|leader| leader.since)
     }
@@ -43,6 +77,7 @@ impl Election {
         if term <= self.highest_term && self.claims.get(&master) == is_leader.then_some(&term) {
             return;
         }
+        self.note_rank(judge.now);
         if is_leader {
             self.claims.insert(master, term);
         } else {
@@ -56,7 +91,8 @@ impl Election {
             Some(leader) if claim.is_some_and(|(_, term)| term == leader.term) => return,
             Some(leader) => {
                 self.lost_at = Some(judge.now);
-                let fault_ended_at = last_fault(judge, leader.master);
+                let fault_ended_at =
+                    last_fault(judge, leader.master).max(self.outranked_at.unwrap_or_default());
                 self.first_elected_at = Some(leader.first_elected_at).filter(|at| *at > fault_ended_at);
 
                 let aftermath = judge.settings.election_timeout * AFTERMATH_TIMEOUTS;
@@ -78,10 +114,21 @@ impl Election {
     }
 
     pub(crate) fn check_deadlines(&self, judge: &mut Judge<'_>) {
+        if let Some(voter) = self.preferred_voter() {
+            let due = (self.members_changed_at, judge.settings.election_timeout * PREFERENCE_TIMEOUTS);
+            judge.check_masters_deadline(Promise::LeaderElected, due, || {
+                format!(
+                    "node {voter} is healthy and has a higher priority than the leader, but does not lead"
+                )
+            });
+        }
+
         // A leader of an older term keeps serving if the master with the highest term is cut off.
         let Some(lost_at) = self.lost_at.filter(|_| self.claims.is_empty()) else { return };
 
-        let allowed = judge.settings.election_timeout * ELECTION_TIMEOUTS;
+        let last_resort =
+            if self.members.iter().any(|it| it.priority < 0) { LAST_RESORT_TIMEOUTS } else { 0 };
+        let allowed = judge.settings.election_timeout * (ELECTION_TIMEOUTS + last_resort);
         judge.check_deadline(Promise::LeaderElected, quorum_undisturbed(judge), (lost_at, allowed), || {
             "a healthy quorum of masters has no leader".to_owned()
         });

@@ -2,15 +2,16 @@
 
 use crate::{
     judge::{Judge, Promise},
+    known::KnownFault,
     observation::{Scope, Settings},
     status::{Accepted, Commit, ExecutorStatus},
 };
 use core::time::Duration;
 use quorate_core::{
     limits::{AGENT_REQUEST_MS, AGENT_RETRY_MAX_MS},
-    types::{ExecutorId, Time},
+    types::{ExecutorId, Index, Time},
 };
-use quorate_proto::v1::ExecutorDrain;
+use quorate_proto::v1::{self as pb, ExecutorDrain};
 use std::collections::BTreeMap;
 
 /// The longest time between two of an executor's attempts to register.
@@ -21,14 +22,18 @@ const REGISTRATION_RETRY: Duration = Duration::from_millis(AGENT_REQUEST_MS + AG
 pub(crate) struct Registration {
     /// `None` if no simulated machine has the executor's name.
     pub(crate) machine: Option<u8>,
-    pub(crate) slots: u32,
+    pub(crate) capacity: Vec<(String, u64)>,
+    pub(crate) runs_applied_jobs: bool,
+    /// Older executors know neither `stop_delay` nor system tasks.
+    pub(crate) delays_stops: bool,
     pub(crate) drain: Option<Drain>,
     /// The masters reject the executor's heartbeats, so it kills its tasks.
     pub(crate) is_rejected: bool,
     /// When a drain was last ordered or lifted.
     pub(crate) drain_changed_at: Time,
+    is_set_aside: bool,
     registered_at: Time,
-    /// When the last heartbeat was sent, and the last one that was acknowledged.
+    /// When the last heartbeat was sent that may have arrived, and the last one that was acknowledged.
     heartbeat_sent: Time,
     renewal_sent: Time,
     /// The masters wait longer for an executor whose tasks may run on without a lease.
@@ -36,6 +41,13 @@ pub(crate) struct Registration {
 }
 
 impl Registration {
+    /// Since when the masters have not heard of the executor, and after how long they must count it as lost.
+    pub(crate) fn silence(&self, judge: &Judge<'_>) -> (Time, Duration) {
+        let Settings { lease, grace, .. } = *judge.settings;
+        // The models hear of a heartbeat only when it ends, and not at all if its sender crashes first.
+        (self.heartbeat_sent, lease / 2 + lease + grace)
+    }
+
     fn set_drain(&mut self, judge: &Judge<'_>, mode: ExecutorDrain, deadline: Option<Duration>) {
         let drain = Drain { mode, earliest: judge.earliest_acceptance(), latest: judge.now, deadline };
         self.drain = (mode != ExecutorDrain::Unspecified).then_some(drain);
@@ -75,6 +87,8 @@ pub(crate) struct Failover {
     /// The machine of every executor that was ever registered.
     machines: BTreeMap<ExecutorId, u8>,
     leases: BTreeMap<u8, Lease>,
+    /// The persisted resources that are stored on an executor.
+    files: BTreeMap<Index, pb::Resource>,
 }
 
 impl Failover {
@@ -118,7 +132,9 @@ impl Failover {
         sent: Time,
         is_acknowledged: bool,
     ) {
-        if let Some(registration) = self.registrations.get_mut(&executor) {
+        if let Some(registration) = self.registrations.get_mut(&executor)
+            && (is_acknowledged || !judge.calm.was_silent(machine, sent, judge.now))
+        {
             registration.heartbeat_sent = sent.max(registration.heartbeat_sent);
             if is_acknowledged {
                 registration.renewal_sent = sent.max(registration.renewal_sent);
@@ -141,6 +157,8 @@ impl Failover {
             self.drain(judge, executor, mode, deadline);
         }
 
+        self.check_files(judge, commit);
+
         for (id, status) in &commit.executors {
             match status {
                 Some(status) => self.register(judge, *id, status),
@@ -154,6 +172,28 @@ impl Failover {
             {
                 registration.is_awaited = true;
             }
+        }
+    }
+
+    /// Persisted files outlive the lease of an executor that keeps running.
+    fn check_files(&mut self, judge: &mut Judge<'_>, commit: &Commit<'_>) {
+        for (serial, resource) in &commit.resources {
+            let old = self.files.remove(serial);
+            let is_kept = |it: &&pb::Resource| it.persisted && it.executor != 0 && it.garbage_from_ms == 0;
+            self.files.extend(resource.as_ref().filter(is_kept).map(|it| (*serial, it.clone())));
+
+            let Some(old) = old.filter(|_| resource.is_none()) else { continue };
+            let has_cause = self.registration(ExecutorId(old.executor)).is_none_or(|it| {
+                let has_ended =
+                    |machine| judge.calm.undisturbed(Scope::Executor(machine)) >= it.registered_at;
+                it.drain.is_some() || it.machine.is_none_or(has_ended)
+            });
+            judge.check_known(KnownFault::OutageDeletesPersistedFiles, has_cause, || {
+                format!(
+                    "{} of job {} is deleted, although executor {} still runs",
+                    old.id, old.job, old.executor
+                )
+            });
         }
     }
 
@@ -174,7 +214,10 @@ impl Failover {
     fn register(&mut self, judge: &Judge<'_>, id: ExecutorId, status: &ExecutorStatus<'_>) {
         let registration = self.registrations.entry(id).or_insert_with(|| Registration {
             machine: judge.settings.machines.iter().position(|name| name == status.name).map(|at| at as u8),
-            slots: status.slots,
+            capacity: status.capacity.clone(),
+            runs_applied_jobs: status.runs_applied_jobs,
+            delays_stops: status.delays_stops,
+            is_set_aside: false,
             drain: None,
             is_rejected: false,
             drain_changed_at: Time(0),
@@ -185,6 +228,7 @@ impl Failover {
         });
 
         registration.is_rejected = status.is_rejected;
+        registration.is_set_aside = status.is_set_aside;
         self.machines.extend(registration.machine.map(|machine| (id, machine)));
 
         // A drain outlasts the registration that it was requested for.
@@ -216,15 +260,19 @@ impl Failover {
     }
 
     pub(crate) fn check_deadlines(&self, judge: &mut Judge<'_>) {
-        let lease = judge.settings.lease;
-
-        for (id, registration) in self.registrations.iter().filter(|(_, it)| !it.is_awaited) {
-            // The models hear of a heartbeat only when it ends, and not at all if its sender crashes first.
-            let allowed = lease / 2 + lease + judge.settings.grace;
-            let silence = (registration.heartbeat_sent, allowed);
-            judge.check_deadline(Promise::ExpiryPrompt, judge.calm.of_masters(), silence, || {
-                format!("executor {id} sends no heartbeats, and is not declared lost")
-            });
+        for (id, registration) in &self.registrations {
+            if !registration.is_awaited {
+                let silence = registration.silence(judge);
+                judge.check_deadline(Promise::ExpiryPrompt, judge.calm.of_masters(), silence, || {
+                    format!("executor {id} is silent, and is not declared lost")
+                });
+            }
+            if registration.is_set_aside {
+                let calm = self.calm_of(judge, *id);
+                judge.check_deadline(Promise::StartPrompt, calm, (calm, Duration::ZERO), || {
+                    format!("executor {id} is healthy, and is still set aside")
+                });
+            }
         }
 
         for machine in 0..judge.settings.machines.len() as u8 {

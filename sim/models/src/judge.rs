@@ -1,6 +1,6 @@
 //! The promises, and the arithmetic of time that all models share.
 
-use crate::{calm::Calm, observation::Settings};
+use crate::{calm::Calm, known::KnownFault, observation::Settings};
 use core::time::Duration;
 use quorate_core::types::Time;
 
@@ -37,9 +37,19 @@ pub enum Promise {
     TimeLimited,
     RollbackJustified,
     RolloutPrompt,
+    AfterKept,
+    CancelWaits,
+    DeleteTerminal,
+    PlaceKept,
+    Published,
+    RunOnce,
+    DrainKind,
+    VersionJustified,
+    ResourceKept,
 
     // Segments.
     SealJustified,
+    SegmentFull,
     SegmentClosed,
     ReplicaKept,
     ReplicaPlaced,
@@ -50,6 +60,7 @@ pub enum Promise {
     RequestEffective,
     RejectionJustified,
     SummaryTrue,
+    ExplanationTrue,
 }
 
 /// Receives the result of each check.
@@ -71,6 +82,17 @@ pub(crate) struct Judge<'a> {
 impl Judge<'_> {
     pub(crate) fn check(&mut self, promise: Promise, is_kept: bool, message: impl Fn() -> String) {
         self.verdicts.record(promise, is_kept, &message);
+    }
+
+    pub(crate) fn includes(&self, fault: KnownFault) -> bool {
+        self.settings.included.contains(&fault)
+    }
+
+    /// Checks a promise that the product is known to break, if the run includes that fault.
+    pub(crate) fn check_known(&mut self, fault: KnownFault, is_kept: bool, message: impl Fn() -> String) {
+        if self.includes(fault) {
+            self.check(fault.promise(), is_kept, message);
+        }
     }
 
     /// Checks a promise that was made at `since` and is still open. The cluster has `allowed` and its reaction

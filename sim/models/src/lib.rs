@@ -16,8 +16,10 @@ mod api;
 mod calm;
 mod election;
 mod failover;
+mod job_file;
 mod jobs;
 mod judge;
+mod known;
 mod observation;
 mod segments;
 mod status;
@@ -25,6 +27,7 @@ mod status;
 mod tests;
 
 pub use judge::{Promise, Verdicts};
+pub use known::KnownFault;
 pub use observation::{Exit, Observation, ProcessEvent, Scope, Settings};
 
 use api::Api;
@@ -41,7 +44,7 @@ use quorate_core::{
 };
 use segments::Segments;
 use status::{Accepted, Commit};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The time between two checks of the deadlines.
 const DEADLINE_PERIOD: Duration = Duration::from_millis(100);
@@ -106,6 +109,7 @@ impl Models {
             Observation::Heartbeat { machine, executor, sent, is_acknowledged } => {
                 self.failover.heartbeat(judge, machine, executor, sent, is_acknowledged);
             }
+            Observation::ParticipantHeard(id) => self.segments.leases.heard(now, id),
             Observation::Process { machine, attempt, event } => {
                 self.jobs.process(judge, &self.failover, machine, &attempt, event);
             }
@@ -128,8 +132,13 @@ impl Models {
         }
 
         let commit = Commit::read(state, command, outcome);
+        let only_priorities =
+            commit.members.as_ref().is_none_or(|members| self.election.set_members(now, members));
         match commit.request {
-            Some(Accepted::Reconfigure) => self.calm.expect_fault(Scope::Cluster, now, Time::FAR),
+            Some(Accepted::ChangeMembers) if only_priorities => {}
+            Some(Accepted::ChangeMembers | Accepted::HoldLevel) => {
+                self.calm.expect_fault(Scope::Cluster, now, Time::FAR);
+            }
             Some(Accepted::RaiseAlarm) => self.calm.expect_fault(Scope::Leadership, now, Time::FAR),
             _ => {}
         }
@@ -145,7 +154,7 @@ impl Models {
             // The signals for a drain's deadline may still be on their way when the drain is lifted.
             self.jobs.note_stop_causes(judge, &self.failover);
         }
-        self.api.committed(judge, state, command, &outcome.reply);
+        self.api.committed(judge, state, command, outcome);
         self.failover.committed(judge, &commit);
         self.segments.committed(judge, &commit);
         self.jobs.committed(judge, &self.failover, commit);
@@ -171,5 +180,13 @@ impl Models {
             self.jobs.check_deadlines(judge, &self.failover);
             self.segments.check_deadlines(judge);
         }
+    }
+}
+
+fn set_member<K: Ord>(members: &mut BTreeSet<K>, key: K, is_member: bool) {
+    if is_member {
+        members.insert(key);
+    } else {
+        members.remove(&key);
     }
 }

@@ -1,9 +1,10 @@
 //! What a driver tells the models, apart from the committed log.
 
+use crate::known::KnownFault;
 use core::time::Duration;
 use quorate_core::{
     agent,
-    types::{AttemptId, ExecutorId, Index, Term, Time},
+    types::{AttemptId, ExecutorId, Index, ParticipantId, Term, Time},
 };
 use quorate_proto::v1::AttemptEnd;
 
@@ -37,6 +38,10 @@ pub struct Settings {
     pub concurrent_starts: usize,
     /// The number of jobs above which the masters may delete ended jobs early.
     pub kept_jobs: usize,
+    /// Whether the driver reports [`Observation::ParticipantHeard`].
+    pub hears_participants: bool,
+    /// The known faults of the product that are reported like any other broken promise.
+    pub included: Vec<KnownFault>,
 }
 
 /// The part of the system that a fault disturbs.
@@ -53,6 +58,10 @@ pub enum Scope {
     Executor(u8),
     /// A machine is slow, or its links are impaired. Its tasks must survive for as long as its lease does.
     Machine(u8),
+    /// Nothing that a machine sends arrives. A driver reports this in addition to `Machine`.
+    Silence(u8),
+    /// The wall clock of a master jumps.
+    WallClock,
 }
 
 /// Something that has really happened. All times are true times.
@@ -93,6 +102,8 @@ pub enum Observation {
         /// Whether the masters have renewed the lease.
         is_acknowledged: bool,
     },
+    /// A heartbeat or tick of a proxy, writer or query node has reached a master.
+    ParticipantHeard(ParticipantId),
     /// Something has happened to the process of a task.
     Process {
         /// Where the process runs.

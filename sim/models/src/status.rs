@@ -4,9 +4,11 @@
 //! Apart from `api`, this is the only module that reads the replicated state. It leaves out the deadlines that the product has
 //! computed for jobs, tasks and executors, so that no model can rely on them.
 
+use crate::job_file::{JobFile, job_ids, version_of};
 use core::time::Duration;
 use quorate_core::{
     command::LogCommand,
+    offer,
     state::{ApplyOutcome, RecordId, State},
     types::{CollectionId, Epoch, ExecutorId, Index, JobId, ParticipantId, SegmentId, TaskKey},
 };
@@ -26,17 +28,25 @@ pub(crate) struct Commit<'a> {
     /// Earlier feature levels promise less.
     pub(crate) level: u32,
     pub(crate) request: Option<Accepted<'a>>,
+    /// The members, if this entry changes them.
+    pub(crate) members: Option<Vec<pb::MemberRecord>>,
     pub(crate) executors: Vec<(ExecutorId, Option<ExecutorStatus<'a>>)>,
     pub(crate) jobs: Vec<(&'a JobId, Option<JobStatus>)>,
     pub(crate) tasks: Vec<(&'a TaskKey, Option<TaskStatus>)>,
+    /// Whether the ports of a task are offered to service discovery.
+    pub(crate) ports: Vec<(&'a TaskKey, bool)>,
+    /// The service that this entry applies, and the keys of its definition that make up a version.
+    pub(crate) applied: Option<(JobId, v2::JobDefinition)>,
+    pub(crate) resources: Vec<(Index, Option<pb::Resource>)>,
     pub(crate) catalog: Vec<CatalogChange>,
 }
 
 /// An accepted request that gives the cluster a reason to act.
 #[derive(Clone, Copy)]
 pub(crate) enum Accepted<'a> {
-    /// The members or the permitted feature level change.
-    Reconfigure,
+    /// The permitted feature level changes.
+    HoldLevel,
+    ChangeMembers,
     RaiseAlarm,
     /// An executor ends one of its own registrations.
     Leave {
@@ -53,6 +63,8 @@ pub(crate) enum Accepted<'a> {
     Control {
         job: &'a str,
         action: JobAction,
+        /// 0 unless a rollback names its version.
+        version: u32,
     },
     Cancel {
         job: &'a JobId,
@@ -86,7 +98,11 @@ pub(crate) enum Accepted<'a> {
 
 pub(crate) struct ExecutorStatus<'a> {
     pub(crate) name: &'a str,
-    pub(crate) slots: u32,
+    /// Its slots and its resources.
+    pub(crate) capacity: Vec<(String, u64)>,
+    pub(crate) runs_applied_jobs: bool,
+    pub(crate) delays_stops: bool,
+    pub(crate) is_set_aside: bool,
     pub(crate) drain: ExecutorDrain,
     pub(crate) is_rejected: bool,
 }
@@ -106,53 +122,22 @@ pub(crate) struct JobStatus {
     pub(crate) file: Arc<JobFile>,
 }
 
-/// The keys of a job file that the models need. See `docs/reference/job-files.md`.
-pub(crate) struct JobFile {
-    pub(crate) is_service: bool,
-    pub(crate) is_system: bool,
-    pub(crate) is_custom: bool,
-    pub(crate) is_applied: bool,
-    /// The `overlap` key, if the job has a schedule.
-    pub(crate) schedule: Option<pb::Overlap>,
-    pub(crate) tasks: u32,
-    pub(crate) slots: u32,
-    pub(crate) project: String,
-    pub(crate) priority: i32,
-    /// Whether more than free slots decides where and when a task may run.
-    pub(crate) has_constraints: bool,
-    pub(crate) has_anti_affinity: bool,
-    pub(crate) has_secrets: bool,
-    pub(crate) has_image: bool,
-    pub(crate) restart_on: Vec<String>,
-    pub(crate) health: Option<HealthCheck>,
-    pub(crate) retry: pb::RetryPolicy,
-    pub(crate) update: pb::UpdatePolicy,
-    pub(crate) starts_first: bool,
-    pub(crate) outlives_lease: bool,
-    pub(crate) after: Vec<JobId>,
-    pub(crate) stop_delay: Duration,
-    pub(crate) stop_timeout: Duration,
-    pub(crate) time_limit: Option<Duration>,
-    pub(crate) task_time_limit: Option<Duration>,
-    pub(crate) keep: Option<Duration>,
-}
-
-#[derive(Clone, Copy)]
-pub(crate) struct HealthCheck {
-    pub(crate) interval: Duration,
-    pub(crate) start_within: Duration,
-    pub(crate) failures: u32,
-}
-
 #[derive(Clone, Copy)]
 pub(crate) struct TaskStatus {
     pub(crate) state: TaskState,
     pub(crate) epoch: Epoch,
     pub(crate) executor: ExecutorId,
     pub(crate) version: u32,
+    pub(crate) is_stopping: bool,
     pub(crate) failures: u32,
     pub(crate) failures_total: u32,
     pub(crate) outlives_lease: bool,
+}
+
+pub(crate) struct ParticipantStatus {
+    pub(crate) host: String,
+    pub(crate) lease: Duration,
+    pub(crate) is_being_removed: bool,
 }
 
 pub(crate) enum CatalogChange {
@@ -161,8 +146,10 @@ pub(crate) enum CatalogChange {
     Channel((CollectionId, u32), Option<v2::Channel>),
     Segment(SegmentId, Option<pb::Segment>),
     Replicas(SegmentId, Option<v2::Place>),
-    /// Whether a participant is listed, and is not being removed.
-    Participant(ParticipantId, bool),
+    Participant(ParticipantId, Option<ParticipantStatus>),
+    /// The number of query nodes that a tenant may use.
+    Tenant(String, Option<u32>),
+    TenantNodes(String, Option<v2::TenantNodes>),
     Writer(ParticipantId, Option<v2::Writer>),
     QueryNode(ParticipantId, Option<v2::QueryNode>),
 }
@@ -185,19 +172,36 @@ impl<'a> Commit<'a> {
             index: state.index(),
             level: state.feature_level(),
             request: Accepted::of(command, reply).filter(|_| is_accepted),
+            members: None,
             executors: Vec::new(),
             jobs: Vec::new(),
             tasks: Vec::new(),
+            ports: Vec::new(),
+            applied: None,
+            resources: Vec::new(),
             catalog: Vec::new(),
         };
 
         for key in &outcome.touched {
             match key {
+                RecordId::Membership => commit.members = state.members().map(|it| it.record().members),
                 RecordId::Executor(id) => commit.executors.push((*id, ExecutorStatus::of(state, *id))),
                 RecordId::Job(id) => commit.jobs.push((id, JobStatus::of(state, id))),
                 RecordId::Task(task) => commit.tasks.push((task, TaskStatus::of(state, task))),
+                RecordId::Ports(task) => {
+                    commit.ports.push((task, get(state, key).is_some_and(|it: pb::TaskPorts| !it.stopping)));
+                }
+                RecordId::Resource(serial) => commit.resources.push((*serial, get(state, key))),
                 _ => commit.catalog.extend(CatalogChange::of(state, key)),
             }
+        }
+
+        if let Some(Accepted::Apply { job }) = commit.request
+            && let Some(id) = JobId::parse(job)
+            && let Some(job) = state.job(&id).filter(|it| it.specification().r#type() == pb::JobType::Service)
+        {
+            let version = version_of(job.specification(), state.job_tail(&id, job.progress().version));
+            commit.applied = Some((id, version));
         }
         commit
     }
@@ -206,7 +210,8 @@ impl<'a> Commit<'a> {
 impl<'a> Accepted<'a> {
     fn of(command: &'a LogCommand, reply: &'a pb::ClientReply) -> Option<Self> {
         Some(match command {
-            LogCommand::ChangeMembers { .. } | LogCommand::HoldLevel { .. } => Self::Reconfigure,
+            LogCommand::HoldLevel { .. } => Self::HoldLevel,
+            LogCommand::ChangeMembers { .. } => Self::ChangeMembers,
             LogCommand::RaiseAlarm { .. } => Self::RaiseAlarm,
 
             LogCommand::DeregisterExecutor { executor, .. } => Self::Leave { executor: *executor },
@@ -251,7 +256,9 @@ impl<'a> Accepted<'a> {
     fn of_request(request: &'a Request, reply: &'a pb::ClientReply) -> Option<Self> {
         Some(match (request, reply.body.as_ref()?) {
             (Request::ApplyJob(apply), _) => Self::Apply { job: &apply.id },
-            (Request::ControlJob(control), _) => Self::Control { job: &control.id, action: control.action() },
+            (Request::ControlJob(control), _) => {
+                Self::Control { job: &control.id, action: control.action(), version: control.version }
+            }
             (Request::ChangeRegistry(registry), _) => match registry.change.as_ref()? {
                 Change::SetProject(it) => Self::SetPriority { project: &it.name, priority: it.priority },
                 Change::SetPolicy(it) => {
@@ -276,7 +283,17 @@ impl<'a> ExecutorStatus<'a> {
     fn of(state: &'a State, id: ExecutorId) -> Option<Self> {
         let executor = state.executor(id)?;
         let drain = if executor.removing { ExecutorDrain::Leaving } else { executor.drain() };
-        Some(Self { name: &executor.name, slots: executor.slots, drain, is_rejected: executor.removing })
+        let amounts = offer::amounts(executor).chain([(offer::SLOTS, executor.slots.into())]);
+
+        Some(Self {
+            name: &executor.name,
+            capacity: amounts.map(|(name, amount)| (name.to_owned(), amount)).collect(),
+            runs_applied_jobs: executor.label(offer::OPTIONS).is_some(),
+            delays_stops: executor.label(offer::DELAYS_STOPS).is_some(),
+            is_set_aside: executor.aside_until_ms != 0,
+            drain,
+            is_rejected: executor.removing,
+        })
     }
 }
 
@@ -299,59 +316,6 @@ impl JobStatus {
     }
 }
 
-impl JobFile {
-    fn of(specification: &pb::JobSpecification, tail: Option<&v2::JobDefinition>) -> Self {
-        let options = specification.options();
-        let extension = options.extension();
-        let placement = options.placement();
-        let limit = |ms: u64| (ms != 0).then(|| Duration::from_millis(ms));
-
-        let has_constraints =
-            !(placement.required.is_empty() && placement.apart.is_empty() && placement.project.is_empty())
-                || placement.resources.iter().any(|resource| resource.amount != 0)
-                || options.first_port != 0
-                || options.extension_file().is_some()
-                || options.engine.is_some()
-                || tail.is_some();
-
-        Self {
-            is_service: specification.r#type() == pb::JobType::Service,
-            is_system: extension.system,
-            is_custom: options.engine.is_some(),
-            is_applied: specification.options.is_some(),
-            schedule: options.schedule.as_ref().map(pb::Schedule::overlap),
-            tasks: specification.own_tasks(),
-            slots: specification.slots_per_task,
-            project: placement.project.clone(),
-            priority: placement.priority,
-            has_constraints,
-            has_anti_affinity: !placement.apart.is_empty(),
-            has_secrets: !options.secrets.is_empty(),
-            has_image: extension.container.is_some(),
-            health: options.health.as_ref().map(|check| HealthCheck {
-                interval: Duration::from_millis(check.interval_ms),
-                start_within: Duration::from_millis(check.start_within_ms),
-                failures: check.failures,
-            }),
-            retry: specification.retry.unwrap_or_default(),
-            update: options.update.unwrap_or_default(),
-            starts_first: tail.is_some_and(v2::JobDefinition::starts_first),
-            outlives_lease: tail.is_some_and(|tail| tail.disconnect.is_some()),
-            after: job_ids(&options.after),
-            stop_delay: Duration::from_millis(extension.stop_delay_ms),
-            stop_timeout: Duration::from_millis(specification.stop_timeout_ms),
-            time_limit: limit(extension.time_limit_ms),
-            task_time_limit: limit(extension.task_time_limit_ms),
-            keep: limit(specification.keep_ms),
-            restart_on: extension.restart_on,
-        }
-    }
-}
-
-fn job_ids(names: &[String]) -> Vec<JobId> {
-    names.iter().filter_map(|name| JobId::parse(name)).collect()
-}
-
 impl TaskStatus {
     fn of(state: &State, key: &TaskKey) -> Option<Self> {
         let task = state.task(key)?;
@@ -360,10 +324,22 @@ impl TaskStatus {
             epoch: Epoch(task.epoch),
             executor: ExecutorId(task.executor),
             version: task.version,
+            is_stopping: !task.stopping.is_empty(),
             failures: task.failures,
             failures_total: task.failures_total,
             outlives_lease: state.job_tail(&key.job, task.version).is_some_and(|it| it.disconnect.is_some()),
         })
+    }
+}
+
+impl ParticipantStatus {
+    fn of(participant: &pb::Participant) -> Self {
+        let address = &*participant.address;
+        Self {
+            host: address.rsplit_once(':').map_or(address, |(host, _)| host).to_owned(),
+            lease: Duration::from_millis(participant.ttl_ms),
+            is_being_removed: participant.removing,
+        }
     }
 }
 
@@ -376,8 +352,12 @@ impl CatalogChange {
             RecordId::Segment(id) => Self::Segment(id, get(state, key)),
             RecordId::Place(id) => Self::Replicas(id, get(state, key)),
             RecordId::Participant(id) => {
-                Self::Participant(id, state.participant(id).is_some_and(|it| !it.removing))
+                Self::Participant(id, state.participant(id).map(ParticipantStatus::of))
             }
+            RecordId::Tenant(ref name) => {
+                Self::Tenant(name.clone(), get(state, key).map(|it: pb::Tenant| it.query_nodes))
+            }
+            RecordId::TenantNodes(ref tenant) => Self::TenantNodes(tenant.clone(), get(state, key)),
             RecordId::Writer(id) => Self::Writer(id, get(state, key)),
             RecordId::QueryNode(id) => Self::QueryNode(id, get(state, key)),
             _ => return None,

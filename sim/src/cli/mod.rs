@@ -23,7 +23,10 @@ mod swarm;
 mod tape;
 
 use crate::{
-    bugs::planted::{self, Bug},
+    bugs::{
+        known,
+        planted::{self, Bug},
+    },
     common::arguments::seconds,
     oracle::Rule,
     plan::{Limits, RunPlan, feature_names},
@@ -31,6 +34,7 @@ use crate::{
     runner::{run::Level, summary::Summary},
 };
 use clap::{Args, Parser, Subcommand};
+use quorate_models::KnownFault;
 use std::process::ExitCode;
 
 /// Injects faults into a simulated Quorate cluster, and checks that its guarantees hold.
@@ -258,17 +262,21 @@ pub(crate) fn print_failure(seed: u64, outcome: &RunOutcome) {
     }
 }
 
-/// A bug that is planted on purpose.
+/// The bugs that a run has, or looks for, on purpose.
 #[derive(Args)]
 pub(crate) struct BugArgs {
     /// Plant this bug. To list the available bugs, run `cargo planted sim bugs --list`.
     #[arg(long, value_name = "BUG", value_parser = planted::named)]
     bug: Option<Bug>,
+    /// Also report this known fault of the product, which runs otherwise exclude. May be repeated.
+    #[arg(long, value_name = "FAULT", value_parser = known::named)]
+    include: Vec<KnownFault>,
 }
 
 impl BugArgs {
     /// Plants the bug for the runs of this thread.
     pub(crate) fn plant(&self) {
+        known::include(&self.include);
         if self.bug.is_some() {
             planted::plant(self.bug);
         }

@@ -2,7 +2,7 @@
 
 use super::{BugArgs, ExitStatus, LimitArgs, level::LevelArg, lines, print_failure, report::Format};
 use crate::{
-    bugs::planted::current_key,
+    bugs::known::bug_arguments,
     common::panics::keep_panics,
     machines::tapes::Tapes,
     plan::RunPlan,
@@ -176,7 +176,7 @@ fn text(args: &ReplayArgs, plan: &RunPlan, outcome: &RunOutcome, tapes: Option<u
 fn draw(args: &ReplayArgs, level: Level, plan: &RunPlan, path: &Path) -> anyhow::Result<()> {
     anyhow::ensure!(level == Level::Core, "--timeline: only the core level records what it draws");
     let (outcome, recording) = execute_recorded(plan);
-    let bug = current_key().map_or_else(String::new, |bug| format!(" --bug {bug}"));
+    let bug = bug_arguments();
     let command = format!("{} replay {}{}{bug}", level.command(), args.plan.text(), args.limits.text());
     let page = timeline::page_of_run(plan, &outcome, &recording, &command)?;
     std::fs::write(path, page).with_context(|| format!("--timeline: cannot write {}", path.display()))

@@ -2,7 +2,7 @@
 
 use super::{LimitArgs, lines::failing};
 use crate::{
-    bugs::planted::current_key,
+    bugs::known::bug_arguments,
     oracle::Invariant,
     plan::{feature_names, unmet_pairs},
     runner::{
@@ -140,13 +140,13 @@ impl UnmetPairs {
 
 /// The command that repeats a seed.
 pub(super) fn replay(level: Level, seed: u64, limits: &LimitArgs) -> String {
-    let bug = current_key().map_or_else(String::new, |bug| format!(" --bug {bug}"));
+    let bug = bug_arguments();
     format!("{} replay {seed}{}{bug}", level.command(), limits.text())
 }
 
 /// The command that repeats a seed with a check that `replay` does not have, such as `--check-tapes`.
 pub(super) fn check_again(level: Level, seed: u64, check: &str, limits: &LimitArgs) -> String {
-    let bug = current_key().map_or_else(String::new, |bug| format!(" --bug {bug}"));
+    let bug = bug_arguments();
     format!("{} run --seeds {seed} {check}{}{bug}", level.command(), limits.text())
 }
 

@@ -45,6 +45,8 @@ pub(crate) const ENGINES: [&str; 2] = ["flow-0", "flow-1"];
 pub(crate) const SYSTEM_JOBS: [&str; 2] = ["logs", "probe"];
 /// The time between two runs of every schedule.
 pub(crate) const SCHEDULE_PERIOD_MS: u64 = 2_000;
+/// A schedule that is never due during a run.
+pub(crate) const YEARLY: &str = "0 0 0 1 7 *";
 
 /// The service that runs the website.
 pub(crate) const SITE_SERVICE: &str = "site";

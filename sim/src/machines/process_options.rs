@@ -10,6 +10,8 @@ pub struct Hosted {
     /// With a health check: how many pass after the first, and after how many the agent must have given up.
     pub(crate) health: Option<(u64, u64)>,
     pub(crate) checks: u64,
+    /// Only one check in this many passes. That is never enough failures in a row.
+    flakiness: u64,
     /// With a registered type: whether it is the JobMaster.
     pub(crate) is_master: Option<bool>,
     pub(crate) sequence: u64,
@@ -24,6 +26,8 @@ pub struct Hosted {
 
 /// More health checks than any run has.
 const ALWAYS: u64 = 9_999;
+/// The same for a process whose checks fail as often as its job tolerates.
+pub(crate) const FLAKY: u64 = 9_998;
 
 impl Hosted {
     pub(crate) fn of(specification: &pb::JobSpecification, task: u32) -> Option<Self> {
@@ -48,6 +52,11 @@ impl Hosted {
         Some(Self {
             health,
             checks: 0,
+            flakiness: options
+                .health
+                .as_ref()
+                .filter(|it| path(it) == FLAKY)
+                .map_or(1, |it| it.failures.into()),
             is_master: options.engine.as_ref().map(|it| it.worker.is_empty()),
             sequence: 0,
             ports,
@@ -56,5 +65,14 @@ impl Hosted {
             has_served: false,
             stopping_since: None,
         })
+    }
+
+    /// Runs the next health check. Returns the reason if it fails.
+    pub(crate) fn check_health(&mut self) -> Option<String> {
+        let (passes, _) = self.health?;
+        let has_passed =
+            (1..=passes).contains(&self.checks) && (self.checks - 1).is_multiple_of(self.flakiness);
+        self.checks += 1;
+        (!has_passed).then(|| "no answer".to_owned())
     }
 }

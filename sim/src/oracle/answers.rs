@@ -19,7 +19,7 @@ use quorate_core::{
     key_error::KeyError,
     level, limits,
     state::Members,
-    types::{ExecutorId, Index},
+    types::{ExecutorId, Index, NodeId},
 };
 use quorate_proto::v1::{self as pb, client_reply::Body, client_request::Body as Ask};
 use quorate_proto::v2::request::Body as AskV2;
@@ -200,6 +200,8 @@ pub(crate) fn taken_unless(
     // In etcd's API, the text of an error is its name. The model of the keys checks these two.
     let is_modeled = |refusal: &pb::Refusal| {
         matches!(KeyError::of(&refusal.message), Some(KeyError::KeyNotFound | KeyError::TooManyOperations))
+            // Which parameters are valid depends on the job.
+            || (matches!(request.body(), Some(Ask::RunJob(_))) && refusal.message.starts_with("parameters has"))
     };
 
     let is_right = invalid.is_none_or(|refusal| is_lost || is_modeled(refusal) || lacks_level());
@@ -274,6 +276,11 @@ impl Answers {
             ledger.check(Invariant::AnswerCommitted, !kept || passes, || {
                 format!("{} is refused for ever as of no entry: {code:?}", request.brief())
             });
+            if let Some(Body::TransferLeader(pb::TransferLeaderReply { leader })) = reply.body {
+                ledger.check(Invariant::AnswerValue, consensus.may_have_led(NodeId(leader)), || {
+                    format!("a transfer to node {leader} succeeds, which has never led")
+                });
+            }
             return reference.alarms.refused_unlogged(ledger, request, floor, reason);
         }
         let told = || format!("{} is answered as of {index}", request.brief());

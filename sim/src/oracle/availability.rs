@@ -76,6 +76,11 @@ impl Availability {
         self.failed.extend(failed_at.filter(|_| is_of_site(attempt)).map(|at| (attempt.clone(), at)));
     }
 
+    /// The agent of an attempt was paused until now, and could not restart it.
+    pub(crate) fn resumed(&mut self, attempt: AttemptId, now: Time) {
+        self.failed.entry(attempt).and_modify(|at| *at = now);
+    }
+
     /// Its executor shuts down, and so ends a process and does not start it again.
     pub(crate) fn doom(&mut self, attempt: &AttemptId) {
         self.doomed.insert(attempt.clone());

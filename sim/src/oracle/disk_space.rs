@@ -143,7 +143,8 @@ impl Alarms {
         self.raised.retain(|raised| !wanted(raised));
         self.differing.retain(|raised, _| !wanted(raised));
         let Some(Body::DisarmAlarm(told)) = &reply.body else { return };
-        let told: Vec<u64> = told.alarms.iter().map(|alarm| alarm.node).collect();
+        // The rules of keys check the alarm of their quota, which belongs to no node.
+        let told: Vec<u64> = told.alarms.iter().map(|alarm| alarm.node).filter(|node| *node != 0).collect();
         ledger.check(Invariant::RoomShort, told == taken, || {
             format!("alarms of {told:?} are disarmed; raised were, of those that are meant, {taken:?}")
         });

@@ -4,6 +4,7 @@ use super::{Invariant, Ledger, barriers::Barriers, reading::record, segments::Se
 use quorate_core::{
     command::LogCommand,
     level::{TICKS_LEVEL, V2_LEVEL},
+    limits::{FEED_MESSAGES, several_pieces},
     state::{ApplyOutcome, RecordId, State},
 };
 use quorate_proto::v1::{
@@ -87,6 +88,10 @@ impl Feeds {
             _ => {}
         }
 
+        // The entry itself deletes the messages that exceed the limit of a feed.
+        for due in &mut ticks {
+            due.drain(..due.len().saturating_sub(several_pieces(FEED_MESSAGES)));
+        }
         let is_any_due = ticks.iter().any(|due| !due.is_empty());
         ledger.check_at_stake(Invariant::TickDue, is_any_due, told == ticks, || {
             format!(

@@ -3,20 +3,13 @@
 pub use super::{reading::job_ended, results::Claim};
 
 use super::{
-    Invariant, Ledger,
-    declared::keeps_system_tasks,
-    delays,
-    fleet::Fleet,
-    job_retention::JobRetention,
-    reading::{record, refusal},
-    reservations::Backoffs,
-    results,
+    Invariant, Ledger, declared::keeps_system_tasks, delays, fleet::Fleet, reading::refusal, results,
 };
 use crate::metrics::situation::Situation;
 use quorate_core::{
     command::{LogCommand, LogProposal},
     contract::LogPosition,
-    level::{SAFEGUARDS_LEVEL, V2_LEVEL},
+    level::SAFEGUARDS_LEVEL,
     limits::REFUSED_WAIT_MS,
     state::{ApplyOutcome, RecordId, State},
     types::{AttemptId, Epoch, ExecutorId, Index, JobId, TaskKey, Term},
@@ -81,12 +74,10 @@ pub struct Jobs {
     pub fleet: Fleet,
     /// The entry from which on the cluster has been at [`SAFEGUARDS_LEVEL`] or above.
     pub safeguarded_since: Option<Index>,
-    backoffs: Backoffs,
     tasks: BTreeMap<TaskKey, pb::Task>,
     /// The tasks that are being stopped at their time limit.
     overdue: BTreeSet<TaskKey>,
     cancels: BTreeMap<JobId, Cancel>,
-    retention: JobRetention,
     leadership: Leadership,
     /// The cluster time of the newest entry.
     time: u64,
@@ -150,9 +141,6 @@ impl Jobs {
         for (id, history) in &mut self.history {
             let now = now(id);
             if history.last().is_some_and(|(_, last)| *last != now) {
-                if let Some(id) = JobId::parse(id).filter(|_| now.is_some_and(job_ended)) {
-                    self.retention.ended(state, &id);
-                }
                 history.push((index, now));
             }
         }
@@ -242,20 +230,14 @@ impl Jobs {
                 _ => {}
             }
         }
-        let deleted = applied
-            .touched
-            .iter()
-            .filter(|key| matches!(key, RecordId::Job(id) if state.job(id).is_none()))
-            .count();
         for key in &applied.touched {
             if let RecordId::Job(id) = key {
-                self.job(ledger, state, proposal, id, deleted);
+                self.job(ledger, state, proposal, id);
             }
         }
         if took_effect && refusal(&applied.reply).is_none() {
             self.accepted(ledger, state, index, &proposal.command);
         }
-        self.backoffs.applied(ledger, state, &proposal.command, &applied.touched);
         self.overdue(ledger, state.time().0, at, &proposal.command);
     }
 
@@ -399,7 +381,6 @@ impl Jobs {
             delays::waits(ledger, state, (index, key), new, None);
         }
         self.fleet.task(ledger, state, (&old, new));
-        self.backoffs.task_changed(key, &old, new);
         let given_back = |task: &pb::Task| task.last_end() == AttemptEnd::Stopped;
         if old.executor != 0 && to == TaskState::Pending {
             let twice = given_back(new)
@@ -426,20 +407,6 @@ impl Jobs {
                 if is_system { !keeps_system_tasks(it) } else { it.removing || (it.drain != 0 && !is_pinned) }
             });
             ledger.check(Invariant::Removing, !leaves, || format!("{}; that executor is to leave", told()));
-            let is_restarted = state.feature_level() >= V2_LEVEL
-                && record::<pb::Restart>(state, &RecordId::Restart(key.job.clone()))
-                    .is_some_and(|it| it.index == index.0);
-            // The longest wait is that for the job's id, which has no time.
-            if from == TaskState::Pending && !is_switched && !is_restarted && old.not_before_ms != u64::MAX {
-                ledger.check(Invariant::Backoff, state.time().0 >= old.not_before_ms, || {
-                    format!(
-                        "{} at cluster time {}, and was to wait until {}",
-                        told(),
-                        state.time(),
-                        old.not_before_ms
-                    )
-                });
-            }
         }
     }
 
@@ -470,15 +437,8 @@ impl Jobs {
         });
     }
 
-    /// Checks a job that an entry has touched. `deleted`: how many jobs that entry has deleted.
-    fn job(
-        &mut self,
-        ledger: &mut Ledger,
-        state: &State,
-        proposal: &LogProposal,
-        id: &JobId,
-        deleted: usize,
-    ) {
+    /// Checks a job that an entry has touched.
+    fn job(&mut self, ledger: &mut Ledger, state: &State, proposal: &LogProposal, id: &JobId) {
         let index = state.index();
         let old = self.job_now(id.as_str());
         let record = state.job(id);
@@ -490,8 +450,7 @@ impl Jobs {
             });
         }
         if let (Some(old), None) = (old, new) {
-            let may = self.retention.may_go(ledger, state, proposal, id, old, deleted);
-            ledger.check(Invariant::DeleteTerminal, may, || {
+            ledger.check(Invariant::DeleteTerminal, job_ended(old), || {
                 format!("entry {index}, {:?}, removes job {id}, which was {old:?}", proposal.command)
             });
         }
@@ -506,10 +465,6 @@ impl Jobs {
             ledger.check(Invariant::OneCreate, asked, || {
                 format!("entry {index}, {:?}, makes job {id}", proposal.command)
             });
-            self.retention.began(id, |other| {
-                let last = self.history.get(other).and_then(|history| history.last());
-                last.is_some_and(|(since, state)| *since < index && state.is_some_and(job_ended))
-            });
         }
         if let Some(record) = record.filter(|record| job_ended(record.state())) {
             for number in 0..record.specification().own_tasks() {
@@ -519,9 +474,6 @@ impl Jobs {
                     format!("entry {index}: job {id} is {:?}, its task {number} is {task:?}", record.state())
                 });
             }
-        }
-        if old != new && new.is_some_and(job_ended) {
-            self.retention.ended(state, id);
         }
         if old != new && new == Some(JobState::Canceled) {
             self.canceled(ledger, state, index, proposal, id);

@@ -3,8 +3,13 @@
 
 use super::{Invariant, Ledger, Reference};
 use crate::{
+    bugs::known,
     common::time::MILLISECOND,
-    plan::{Action, ActionKind, FaultKind, Operation, Plan, ServiceStep},
+    plan::{
+        Action, ActionKind, FaultKind,
+        MemberAction::{Avoid, Neither, Prefer},
+        Operation, Plan, ServiceStep,
+    },
 };
 use core::time::Duration;
 use quorate_core::{
@@ -18,13 +23,15 @@ use quorate_models::{Models, Observation, ProcessEvent, Promise, Scope, Settings
 /// A fault whose effects last for the rest of the run.
 const FOREVER: u64 = u64::MAX;
 
-/// What differs between the executors of the two levels.
+/// What differs between the machines of the two levels.
 #[derive(Clone, Copy)]
 pub(crate) struct Executors {
     /// The name of the executor on a machine.
     pub(crate) name: fn(usize) -> String,
     /// The longest time to prepare a task's files.
     pub(crate) preparation_ms: u64,
+    /// Whether the level sees requests as they reach a master.
+    pub(crate) sees_requests: bool,
 }
 
 macro_rules! record_as_invariants {
@@ -45,9 +52,10 @@ record_as_invariants! {
     LeaderKept LeaderElected
     LeaseRenewed ExpiryJustified ExpiryPrompt
     StopJustified StopPrompt GraceKept Healthy ResultTrue StatusPrompt MoveJustified StartPrompt Tries Backoff
-    OutcomeJustified OutcomePrompt TimeLimited RollbackJustified RolloutPrompt
-    SealJustified SegmentClosed ReplicaKept ReplicaPlaced ChannelKept ChannelOwned
-    RequestEffective RejectionJustified SummaryTrue
+    OutcomeJustified OutcomePrompt TimeLimited RollbackJustified RolloutPrompt AfterKept ResourceKept
+    CancelWaits DeleteTerminal PlaceKept Published RunOnce DrainKind VersionJustified
+    SealJustified SegmentFull SegmentClosed ReplicaKept ReplicaPlaced ChannelKept ChannelOwned
+    RequestEffective RejectionJustified SummaryTrue ExplanationTrue
 }
 
 impl Reference {
@@ -120,6 +128,8 @@ fn settings(plan: &Plan, executors: Executors) -> Settings {
     settings.drift_ppm = plan.executors.drift_ppm;
     settings.concurrent_starts = piece(HEARTBEAT_SPECIFICATIONS);
     settings.kept_jobs = several_pieces(JOBS_KEPT);
+    settings.hears_participants = executors.sees_requests;
+    settings.included = known::included().to_vec();
     settings
 }
 
@@ -139,6 +149,10 @@ fn disturbances(plan: &Plan, actions: &[Action]) -> Vec<(Scope, u64, u64)> {
 
     for fault in plan.faults.iter().filter(|fault| fault.at_ms <= plan.duration_ms) {
         add(effect_of_fault(&fault.kind), fault.at_ms, fault.for_ms);
+        if let FaultKind::CutExecutor { executor } = fault.kind {
+            let for_ms = fault.for_ms.min((plan.duration_ms - fault.at_ms).saturating_sub(1));
+            add((vec![Scope::Silence(executor)], 0), fault.at_ms, for_ms);
+        }
     }
     for action in actions.iter().filter(|action| action.at_ms <= plan.duration_ms) {
         add(effect_of_action(&action.kind), action.at_ms, action.for_ms);
@@ -238,11 +252,11 @@ fn effect_of_fault(kind: &FaultKind) -> (Vec<Scope>, u64) {
         | Fault::LastWord { executor } => (Scope::Machine(executor), 0),
         Fault::LateOrders { executor, most_ms, .. } => (Scope::Machine(executor), most_ms),
 
-        // Drift stays within the permitted bounds, and no model's promise depends on wall clocks or clients.
+        Fault::WallStep { .. } | Fault::WallResync { .. } => (Scope::WallClock, FOREVER),
+
+        // Drift stays within the permitted bounds, and no model's promise depends on clients.
         Fault::MasterDrift { .. }
         | Fault::ExecutorDrift { .. }
-        | Fault::WallStep { .. }
-        | Fault::WallResync { .. }
         | Fault::ExecutorWallStep { .. }
         | Fault::Scrub { .. }
         | Fault::CutClients { .. }
@@ -268,9 +282,14 @@ fn effect_of_action(kind: &ActionKind) -> (Vec<Scope>, u64) {
     }
 }
 
-const fn scope_of_operation(operation: &Operation) -> Option<Scope> {
+fn scope_of_operation(operation: &Operation) -> Option<Scope> {
     match operation {
         Operation::TransferLeader { .. } => Some(Scope::Leadership),
+        Operation::ChangeMembers { steps }
+            if steps.iter().all(|step| matches!(step.what, Prefer | Avoid | Neither)) =>
+        {
+            None
+        }
         Operation::ChangeMembers { .. }
         | Operation::Service {
             step: ServiceStep::Scale | ServiceStep::AddMember | ServiceStep::TearPackets,

@@ -89,6 +89,11 @@ impl Consensus {
         self.committed.get(place).map(|committed| &committed.entry)
     }
 
+    /// Whether a node has led in any term. After a recovery, that is not known.
+    pub(crate) fn may_have_led(&self, node: NodeId) -> bool {
+        self.base != Index(0) || self.leaders.values().any(|leader| *leader == node)
+    }
+
     fn seen(&mut self, place: usize) -> &mut Option<Seen> {
         if self.seen.len() <= place {
             self.seen.resize(place + 1, None);

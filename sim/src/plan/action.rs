@@ -153,6 +153,8 @@ pub(crate) enum JobEdit {
     List,
     /// List all jobs, and make any request about one of them, or apply its definition with other values.
     Vary,
+    /// Apply the job of this step, with other values in many fields.
+    Invent(JobStep),
 }
 
 /// The kinds of rare requests.

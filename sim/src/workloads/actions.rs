@@ -36,7 +36,7 @@ impl ActionRequest {
         let request = match *action {
             ActionKind::Define { step, luck, .. } => define(jobs::request(step, luck), luck),
             ActionKind::PlanJob { step, luck, .. } => plan(jobs::request(step, luck), luck),
-            ActionKind::EditJob { edit, luck, .. } => Request::V1(begin_edit(edit, luck)),
+            ActionKind::EditJob { edit, luck, .. } => begin_edit(edit, luck),
             ActionKind::DatabaseTask { .. } => Request::V1(operator::database_source()),
             ActionKind::Skip { .. } => Request::V1(pb::ListSourcesRequest::default().into()),
             ActionKind::Rare { request, luck, .. } => rare_requests::first(request, luck),
@@ -186,17 +186,26 @@ fn plan(ask: Ask, luck: u32) -> Request {
     Request::V2(request.into())
 }
 
-fn begin_edit(edit: JobEdit, luck: u32) -> Ask {
+fn begin_edit(edit: JobEdit, luck: u32) -> Request {
     let draws = &mut Rng::new(luck.into(), 2);
     let id = pick(draws, &SERVICES).to_owned();
 
-    match edit {
+    Request::V1(match edit {
         JobEdit::Keep | JobEdit::ScaleToZero | JobEdit::Scale | JobEdit::InV1 => {
             pb::GetJobRequest { id, stale: one_in(draws, 5), ..Default::default() }.into()
         }
         JobEdit::Remove => pb::CancelJobRequest { request_id: None, id, timeout_ms: 10 }.into(),
         JobEdit::List | JobEdit::Vary => pb::ListJobsRequest::default().into(),
-    }
+        JobEdit::Invent(step) => match jobs::request(step, luck) {
+            Ask::ApplyJob(pb::ApplyJobRequest { id, specification: Some(job), .. }) => {
+                return apply(
+                    id.clone(),
+                    variations::invented(draws, &id, v2::JobDefinition::joined(job, None)),
+                );
+            }
+            other => other,
+        },
+    })
 }
 
 /// The request that a user makes of the status of a service.
@@ -231,7 +240,7 @@ fn edited(
             let id = if is_batch || one_in(draws, 8) { format!("copy-{}", draws.range(0, 5)) } else { id };
             return variations::apply_varied(draws, &id, &definition, listed).map(Request::V2);
         }
-        JobEdit::List => return None,
+        JobEdit::List | JobEdit::Invent(_) => return None,
     }
     Some(apply(id, definition))
 }

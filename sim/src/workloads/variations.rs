@@ -3,9 +3,10 @@
 
 use crate::{
     common::{
-        fixtures::SYSTEM_JOBS,
+        fixtures::{SYSTEM_JOBS, YEARLY},
         schema::{self, EncodedField, V1_REQUEST},
     },
+    machines::process_options::FLAKY,
     workloads::jobs::{one_in, pick},
 };
 use bytes::Bytes;
@@ -53,21 +54,44 @@ pub(crate) fn apply_varied(
     definition: &v2::JobDefinition,
     jobs: &[String],
 ) -> Option<v2::Request> {
-    (0..TRIES).find_map(|_| {
-        // Oracles tell system jobs by their names.
-        let definition = varied(draws, definition, jobs);
-        if (definition.r#type() == v2::JobType::System) != SYSTEM_JOBS.contains(&id) {
-            return None;
+    (0..TRIES).find_map(|_| valid_request(id, varied(draws, definition, jobs)))
+}
+
+/// Changes many fields of a definition, and the behaviour of its processes. The definition stays valid.
+pub(crate) fn invented(draws: &mut Rng, id: &str, mut definition: v2::JobDefinition) -> v2::JobDefinition {
+    if let Some(stubborn_ppm) = definition.argv.get_mut(4).filter(|_| one_in(draws, 2)) {
+        *stubborn_ppm = "1000000".to_owned();
+        definition.stop_timeout_ms = pick(draws, &[300, 1_500, 3_000]);
+    }
+    if let Some(health) = definition.health.as_mut().filter(|_| one_in(draws, 2)) {
+        health.http = format!("/{FLAKY}");
+    }
+    if let Some(schedule) = definition.schedule.as_mut().filter(|_| one_in(draws, 3)) {
+        YEARLY.clone_into(&mut schedule.cron);
+    }
+
+    for _ in 0..pick(draws, &[2, 5, 10]) {
+        let other = varied(draws, &definition, &[id.to_owned()]);
+        if other.r#type() == definition.r#type() && valid_request(id, other.clone()).is_some() {
+            definition = other;
         }
+    }
+    definition
+}
 
-        let mut apply = v2::ApplyJobRequest::default();
-        apply.id = id.to_owned();
-        apply.definition = Some(definition);
+fn valid_request(id: &str, definition: v2::JobDefinition) -> Option<v2::Request> {
+    // Oracles tell system jobs by their names.
+    if (definition.r#type() == v2::JobType::System) != SYSTEM_JOBS.contains(&id) {
+        return None;
+    }
 
-        let mut complete = apply.clone();
-        complete.request_id = Some(ANY_ID);
-        LogCommand::from_v2(&complete.into()).is_ok().then(|| apply.into())
-    })
+    let mut apply = v2::ApplyJobRequest::default();
+    apply.id = id.to_owned();
+    apply.definition = Some(definition);
+
+    let mut complete = apply.clone();
+    complete.request_id = Some(ANY_ID);
+    LogCommand::from_v2(&complete.into()).is_ok().then(|| apply.into())
 }
 
 fn any_request_about(draws: &mut Rng, id: &str) -> Ask {

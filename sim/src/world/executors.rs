@@ -102,7 +102,6 @@ impl World {
             oracles.agent_rules.stepped(&mut self.ledger, (at as u8, executor.run), agent);
         }
         self.own_lease(at);
-        self.healthy_first(at);
         self.follow_stop_delays(at);
         self.watch_cut_off(at);
         self.arm_agent(at);
@@ -166,6 +165,10 @@ impl World {
         // An upgrade that has not ended by now is given up.
         self.executors[at].handover = None;
         self.executors[at].beat_at = Time(0);
+        let now = self.executors[at].clock.local(self.time);
+        for (attempt, _) in self.executors[at].agent.iter().flat_map(Agent::attempts) {
+            self.availability.resumed(attempt, now);
+        }
         for input in self.executors[at].take_held() {
             self.step_agent(at, input);
         }
@@ -187,6 +190,9 @@ impl World {
             }
             ExecutorOutput::Adopt { attempt, deadline, .. } => {
                 if deadline != Time::FAR {
+                    self.ledger.check(Invariant::RunsOn, !self.unleased.contains(&attempt), || {
+                        format!("{attempt} needs no lease, and its guard gets a deadline")
+                    });
                     self.extend(at, deadline);
                 }
                 return Some(Self::measured(&attempt));

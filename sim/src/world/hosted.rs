@@ -15,7 +15,7 @@ use crate::{
         process_options::Hosted,
     },
     metrics::situation::Situation,
-    oracle::{Invariant, declared::suits, health::run_health_check, pages::records},
+    oracle::{Invariant, declared::suits, pages::records},
     plan::MessageKind,
     workloads::jobs::engine_call,
 };
@@ -48,7 +48,7 @@ impl World {
         let Some(process) = self.executors[usize::from(place)].processes.get_mut(&serial) else { return };
         let Some(hosted) = process.hosted.as_mut().filter(|it| it.health.is_some()) else { return };
 
-        let failure = run_health_check(hosted, &mut self.ledger, &process.attempt);
+        let failure = hosted.check_health();
         if let (None, Some(oracles)) = (&failure, &mut self.oracles) {
             oracles.process_rules.passed(&process.attempt);
             if !process.asked && !process.killed {
@@ -59,23 +59,6 @@ impl World {
         let result = ProcessEvent::Checked { failure };
         self.observe_process(place, serial, (&result).into());
         self.tell_process(place, serial, result);
-    }
-
-    pub(super) fn healthy_first(&mut self, at: usize) {
-        let executor = &self.executors[at];
-        for process in executor.processes.values().filter(|it| it.run == executor.run) {
-            if let (Some(Hosted { health: Some((passes, _)), checks, .. }), Some(agent)) =
-                (&process.hosted, &executor.agent)
-            {
-                let is_online = agent
-                    .attempts()
-                    .any(|(id, phase)| id == process.attempt && phase == pb::AttemptPhase::Running);
-                let holds = !is_online || (*passes > 0 && *checks > 1);
-                self.ledger.check(Invariant::Healthy, holds, || {
-                    format!("{} counts as running, and has passed no check", process.attempt)
-                });
-            }
-        }
     }
 
     /// Checks a process that is about to start against what its machine really is and runs.

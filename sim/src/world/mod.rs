@@ -201,7 +201,7 @@ impl World {
             oracles.reference.start_models(
                 &plan,
                 &actions,
-                Executors { name: executor::name, preparation_ms: 0 },
+                Executors { name: executor::name, preparation_ms: 0, sees_requests: true },
             );
         }
 

@@ -25,11 +25,12 @@ use quorate_core::{
     command::LogCommand,
     level::V2_LEVEL,
     raft::Role,
-    types::{CallKey, ExecutorId, Index, JobId, LeaseId, RequestKey, SessionId, TaskKey},
+    types::{CallKey, ExecutorId, Index, JobId, LeaseId, ParticipantId, RequestKey, SessionId, TaskKey},
 };
+use quorate_models::Observation;
 use quorate_proto::{
     v1::{self as pb, client_reply::Body, client_request::Body as Ask, executor_call::Body as Call},
-    v2,
+    v2::{self, request::Body as AskV2},
     wire::Wire,
 };
 
@@ -63,6 +64,12 @@ impl World {
         let known_as = fingerprint_of(view);
         if let (Some(oracles), Some(Ask::Keys(call))) = (&mut self.oracles, &request.body) {
             oracles.reference.unrepeated.sent(call);
+        }
+
+        if let (_, Some(&AskV2::ParticipantHeartbeat(v2::ParticipantHeartbeatRequest { participant, .. })))
+        | (Some(&Ask::Tick(pb::TickRequest { participant, .. })), _) = (view.body(), view.v2_body())
+        {
+            self.observe(Observation::ParticipantHeard(ParticipantId(participant)));
         }
 
         let (quorum_term, asked) = self.asked_now(at);

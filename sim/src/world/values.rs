@@ -55,7 +55,9 @@ impl World {
         self.marks.hit(SimMark::CheckpointSaved);
         let (bytes, stored) = self.masters[at].values.save(checkpoint, self.value_luck(at));
         let chunks = Vec::from_iter(bytes.chunks(chunk_bytes).map(Bytes::copy_from_slice));
-        let error = State::decode(chunks.iter().cloned()).err();
+        // Decoding every checkpoint would take an eighth of all time. A master also decodes the one that it starts from.
+        let is_sampled = again(self.value_luck(at), 1).is_multiple_of(4);
+        let error = is_sampled.then(|| State::decode(chunks.iter().cloned()).err()).flatten();
         self.ledger.check(Invariant::ValuesStored, error.is_none(), || {
             format!("the files of node {} are not its state: {error:?}", at + 1)
         });

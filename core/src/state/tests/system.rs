@@ -74,6 +74,7 @@ fn a_system_task_leaves_a_drained_executor_last_and_returns_with_it() {
 }
 
 #[test]
+#[allow(clippy::disallowed_methods, reason = "an executor gets the released encoding")]
 fn a_new_executor_is_told_that_its_first_task_is_a_system_task_if_it_reads_extensions() {
     for reads_extensions in [false, true] {
         let mut world = World::extending();

@@ -1,16 +1,18 @@
 //! What accepted requests do to objects that exist, and which states of those objects explain a rejection.
 
-use super::{body, collections, job, records};
+use super::{body, collections, job, partitions, records};
 use quorate_core::{
     command::LogCommand,
+    level::V2_LEVEL,
     state::State,
     types::{JobId, TaskKey},
 };
 use quorate_proto::{
     v1::{
-        self as pb, JobAction, JobState, RefusalCode, change_registry_request::Change as Registry,
-        change_sources_request::Change as Sources, client_request::Body as Request,
-        engine_change::Change as Engine, engine_request::Call,
+        self as pb, JobAction, JobState, RefusalCode, SegmentState,
+        change_registry_request::Change as Registry, change_sources_request::Change as Sources,
+        client_reply::Body as Reply, client_request::Body as Request, engine_change::Change as Engine,
+        engine_request::Call,
     },
     v2::{self, request::Body as RequestV2},
 };
@@ -48,6 +50,26 @@ pub(super) fn has_effect(state: &State, command: &LogCommand) -> Option<bool> {
         }
         _ => return None,
     })
+}
+
+/// Whether a request to seal segments has sealed them, and names all that a caller must wait for.
+pub(super) fn has_sealed(state: &State, command: &LogCommand, reply: &pb::ClientReply) -> Option<bool> {
+    let (Request::SealSegments(request), Some(Reply::SealSegments(reply))) = (body(command)?, &reply.body)
+    else {
+        return None;
+    };
+    let collection = collections(state).find(|it| it.name == request.collection).filter(|_| !reply.more)?;
+    let is_meant = |it: &pb::Partition| request.partition.is_empty() || it.name == request.partition;
+    let meant = Vec::from_iter(partitions(state, collection.id).filter(is_meant).map(|it| it.id));
+
+    let mut segments = records(state, "segments/").filter(|it: &pb::Segment| meant.contains(&it.partition));
+    Some(segments.all(|it| match it.state() {
+        SegmentState::Growing => false,
+        SegmentState::Sealed | SegmentState::Flushing => {
+            state.feature_level() < V2_LEVEL || reply.sealed.contains(&it.id)
+        }
+        _ => true,
+    }))
 }
 
 /// Whether the state explains a rejection. `None`: the model does not know all its possible causes.
@@ -96,6 +118,18 @@ fn of_query_nodes(state: &State, request: &RequestV2) -> Option<bool> {
 
     Some(match request {
         RequestV2::Load(it) => replicas(&it.collection)? == it.replicas.max(1),
+        RequestV2::ReportCopies(report) => {
+            let is_reported = |copy: &v2::Copy, key: v2::CopyKey| {
+                (copy.node, copy.epoch) == (report.participant, key.epoch)
+            };
+            let mut loaded = report.loaded.iter().filter_map(|it| Some((it.copy?, it.memory_bytes)));
+            // Reading all places for each segment would be slow.
+            let (key, bytes) = loaded.next_back()?;
+            let place = records(state, "places/").find(|it: &v2::Place| it.segment == key.segment)?;
+            let copy = place.copies.iter().find(|copy| is_reported(copy, key))?;
+            copy.state() != v2::CopyState::Loading
+                && (copy.state() != v2::CopyState::Loaded || bytes == 0 || place.memory_bytes == bytes)
+        }
         RequestV2::Release(it) => replicas(&it.collection)? == 0,
         RequestV2::DrainQueryNode(request) => records(state, "query-nodes/")
             .any(|it: v2::QueryNode| it.participant == request.participant && it.draining != request.undo),

@@ -4,12 +4,16 @@
 //! This model compares what a client is told with what another client could read at the same moment.
 
 mod effects;
+mod explanations;
 mod objects;
 mod summaries;
 mod users;
 
 use crate::judge::{Judge, Promise};
-use quorate_core::{command::LogCommand, state::State};
+use quorate_core::{
+    command::LogCommand,
+    state::{ApplyOutcome, State},
+};
 use quorate_proto::{
     v1::{self as pb, client_reply::Body as Reply},
     wire::Wire,
@@ -18,6 +22,8 @@ use users::Users;
 
 /// Summaries are compared after one log entry in this many, because that reads all records.
 const SUMMARY_PERIOD: u64 = 64;
+/// The same for the explanations of a job that the entry has changed.
+const EXPLANATION_PERIOD: u64 = 8;
 /// A message shows at most this many characters of a request.
 const SHOWN_CHARACTERS: usize = 300;
 
@@ -32,8 +38,11 @@ impl Api {
         judge: &mut Judge<'_>,
         state: &State,
         command: &LogCommand,
-        reply: &pb::ClientReply,
+        ApplyOutcome { reply, touched, .. }: &ApplyOutcome,
     ) {
+        if state.index().0.is_multiple_of(EXPLANATION_PERIOD) {
+            explanations::check(judge, state, touched);
+        }
         if state.index().0.is_multiple_of(SUMMARY_PERIOD) {
             summaries::check(judge, state);
         }
@@ -58,6 +67,7 @@ impl Api {
             let effects = [
                 objects::has_effect(state, command),
                 effects::has_effect(state, command),
+                effects::has_sealed(state, command, reply),
                 self.users.accept(command),
             ];
             for has_effect in effects.into_iter().flatten() {

@@ -1,7 +1,10 @@
 //! Lists and totals, which the masters keep up to date step by step, agree with a fresh count of the records.
 
 use super::{collections, partitions, records};
-use crate::judge::{Judge, Promise};
+use crate::{
+    judge::{Judge, Promise},
+    known::KnownFault,
+};
 use core::fmt::Debug;
 use quorate_core::{
     level::V2_LEVEL,
@@ -88,6 +91,18 @@ fn check_query_nodes(judge: &mut Judge<'_>, state: &State, places: &[v2::Place])
     let counted = message!(v2::ListQueryNodesReply { nodes: nodes, lacking: lacking.count() as u64 });
 
     let reported = ask(state, v2::ListQueryNodesRequest::default());
+    if let Some(Answer::ListQueryNodes(list)) = &reported {
+        let is_loaded = |it: &&v2::Copy| matches!(it.state(), CopyState::Loaded | CopyState::Leaving);
+        let unloaded =
+            places.iter().filter(|it| it.copies.iter().filter(is_loaded).count() < it.replicas as usize);
+        let unloaded = unloaded.count() as u64;
+        judge.check_known(KnownFault::LoadingCountsAsLoaded, list.lacking >= unloaded, || {
+            format!(
+                "the API reports {} segments that lack replicas, but {unloaded} lack loaded ones",
+                list.lacking
+            )
+        });
+    }
     compare(judge, "the query nodes", &reported, &Some(Answer::ListQueryNodes(counted)));
 }
 

@@ -2,9 +2,10 @@
 
 use super::Job;
 use crate::{
+    job_file::JobFile,
     judge::Judge,
     observation::{Exit, ProcessEvent},
-    status::{JobFile, TaskStatus},
+    status::TaskStatus,
 };
 use quorate_core::{
     level::REPLACED_RUNS_LEVEL,
@@ -81,6 +82,12 @@ impl Attempt {
 
     pub(super) fn live_process(&self) -> Option<Process> {
         self.process.filter(|process| process.exit.is_none())
+    }
+
+    /// Whether a client that reaches the process would be served.
+    pub(super) fn is_serving(&self) -> bool {
+        self.live_process()
+            .is_some_and(|it| it.ready_at.is_some() && !it.is_signaled() && !it.may_be_unhealthy)
     }
 
     pub(super) fn ready_at(&self) -> Option<Time> {

@@ -3,25 +3,33 @@
 //! This file tracks the state. The others judge one kind of harm each, with the deadlines that belong to it.
 
 mod attempt;
+mod drains;
 mod outcomes;
+mod placement;
 mod results;
 mod rollouts;
 mod starts;
 mod stops;
+mod versions;
 
 use crate::{
     failover::Failover,
+    job_file::JobFile,
     judge::{Judge, Promise},
     observation::ProcessEvent,
-    status::{Accepted, Commit, JobFile, JobStatus, TaskStatus},
+    set_member,
+    status::{Accepted, Commit, JobStatus, TaskStatus},
 };
 use attempt::Attempt;
 use core::time::Duration;
 use quorate_core::{
-    level::{SAFEGUARDS_LEVEL, UPDATED_DEADLINES_LEVEL},
+    level::{SAFEGUARDS_LEVEL, UPDATED_DEADLINES_LEVEL, V2_LEVEL},
     types::{AttemptId, Epoch, ExecutorId, Index, JobId, TaskKey, Time},
 };
-use quorate_proto::v1::{JobAction, JobState, TaskState};
+use quorate_proto::{
+    v1::{JobAction, JobState, TaskState},
+    v2,
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -34,8 +42,10 @@ pub(crate) struct Jobs {
     /// The attempts that the masters list, or whose process exists.
     open: BTreeSet<AttemptId>,
     projects: BTreeMap<String, Project>,
-    /// For each executor, when a task last occupied it.
-    occupied_at: BTreeMap<ExecutorId, Time>,
+    /// Whether any project has ever allowed preemption.
+    has_preemption: bool,
+    /// The tasks whose ports are offered to service discovery.
+    published: BTreeSet<TaskKey>,
 }
 
 /// Bounds on the true time at which the leader has made a decision.
@@ -56,7 +66,16 @@ struct Job {
     status: JobStatus,
     /// The file of each version that the job has had.
     versions: BTreeMap<u32, Arc<JobFile>>,
+    /// The keys that make up each version of a service, if a user has applied that version.
+    definitions: BTreeMap<u32, v2::JobDefinition>,
     tasks: BTreeMap<u32, Task>,
+    /// The executors that have been given a task of each version, and that therefore suit it.
+    suited: BTreeSet<(u32, ExecutorId)>,
+    failed_on: BTreeSet<ExecutorId>,
+    /// An executor that has had capacity for a task of the job without a break, and since when.
+    vacancy: Option<(ExecutorId, Time)>,
+    /// When the status of one of the job's children last changed.
+    children_changed_at: Time,
     created: Moment,
     ended: Option<Moment>,
     /// When the status of the job, or of one of its tasks or children, last changed.
@@ -71,6 +90,10 @@ struct Job {
     restart_ordered: Index,
     /// Like `restart_ordered`, but also counts writes that may have changed a secret.
     restart_allowed: Index,
+    /// The last two versions that were rolled out, the newer one first.
+    good_versions: [u32; 2],
+    /// The task count that the current version had when it was last current.
+    restored_tasks: u32,
     /// When the current rollout began, at the earliest.
     rollout_began: Time,
     /// Whether a task of the current version has failed during the current rollout.
@@ -109,9 +132,15 @@ struct Project {
 impl Job {
     fn new(judge: &Judge<'_>, status: JobStatus, has_predecessor: bool, level: u32) -> Self {
         Self {
+            good_versions: [status.version, 0],
             status,
             versions: BTreeMap::new(),
+            definitions: BTreeMap::new(),
             tasks: BTreeMap::new(),
+            suited: BTreeSet::new(),
+            failed_on: BTreeSet::new(),
+            vacancy: None,
+            children_changed_at: judge.now,
             created: Moment::now(judge),
             ended: None,
             changed_at: judge.now,
@@ -120,6 +149,7 @@ impl Job {
             cancellations: Vec::new(),
             restart_ordered: Index(0),
             restart_allowed: Index(0),
+            restored_tasks: 0,
             rollout_began: judge.earliest_acceptance(),
             has_failed_in_rollout: false,
             has_predecessor,
@@ -143,10 +173,13 @@ impl Job {
         self.is_active() && !self.status.is_paused && self.status.awaits.is_empty()
     }
 
-    /// Lets failed tasks start at once, because what has failed is being replaced.
-    fn end_backoffs(&mut self) {
+    /// Lets failed tasks start at once, because what has failed may be replaced. If that is certain, they must start.
+    fn end_backoffs(&mut self, is_certain: bool) {
         for retry in self.tasks.values_mut().filter_map(|task| task.retry.as_mut()) {
             retry.failed_at = Time(0);
+            if is_certain {
+                retry.backoff = Duration::ZERO;
+            }
         }
     }
 }
@@ -167,21 +200,25 @@ impl Jobs {
         id: &AttemptId,
         event: ProcessEvent,
     ) {
-        let attempt = self.attempts.get_mut(id);
+        let attempt = self.attempts.get(id);
         judge.check(Promise::ResultTrue, attempt.is_some(), || {
             format!("machine {machine} runs {id}, which the masters have never assigned")
         });
         let Some(attempt) = attempt else { return };
 
         match event {
+            ProcessEvent::Launched => self.check_rerun(judge, fleet, id),
             ProcessEvent::Terminated | ProcessEvent::Killed => {
                 stops::check_signal(judge, fleet, id, attempt, event);
+                self.check_last_copy(judge, fleet, id, event);
+                self.check_system_task(judge, fleet, id, event);
             }
             ProcessEvent::CheckPassed | ProcessEvent::CheckFailed => {
                 stops::check_interval(judge, id, attempt);
             }
-            ProcessEvent::Launched | ProcessEvent::Started | ProcessEvent::Exited(_) => {}
+            ProcessEvent::Started | ProcessEvent::Exited(_) => {}
         }
+        let attempt = self.attempts.get_mut(id).expect("the attempt was just found");
         attempt.record(judge, machine, event);
 
         if attempt.is_open() {
@@ -194,6 +231,9 @@ impl Jobs {
     pub(crate) fn committed(&mut self, judge: &mut Judge<'_>, fleet: &Failover, commit: Commit<'_>) {
         if let Some(request) = commit.request {
             self.take_request(judge, commit.index, request);
+        }
+        for (task, is_published) in commit.ports {
+            set_member(&mut self.published, task.clone(), is_published);
         }
         if commit.jobs.is_empty() && commit.tasks.is_empty() && commit.executors.is_empty() {
             return;
@@ -210,6 +250,9 @@ impl Jobs {
         }
         for (key, status) in commit.tasks {
             self.set_task(judge, fleet, key, status, earlier.get(&key.job));
+        }
+        if let Some((id, definition)) = commit.applied {
+            self.check_version(judge, &id, earlier.get(&id), definition);
         }
         for (id, before) in &earlier {
             self.check_outcome(judge, id, before);
@@ -231,12 +274,15 @@ impl Jobs {
             let attempt = &self.attempts[id];
             stops::check_deadlines(judge, fleet, id, attempt);
             results::check_deadlines(judge, fleet, id, attempt);
+            self.check_status_of_stop(judge, fleet, id, attempt);
         }
         for (id, job) in &self.jobs {
             self.check_outcome_deadlines(judge, id, job);
             self.check_rollout_deadlines(judge, id, job);
+            self.check_next_run(judge, id, job);
         }
-        self.check_start_deadlines(judge, fleet);
+        self.check_placement_deadlines(judge, fleet);
+        self.check_drain_deadlines(judge, fleet);
     }
 
     fn take_request(&mut self, judge: &Judge<'_>, index: Index, request: Accepted<'_>) {
@@ -256,7 +302,7 @@ impl Jobs {
                 job.reconfigured_at = judge.now;
                 if matches!(request, Accepted::Control { action: JobAction::Restart, .. }) {
                     (job.restart_ordered, job.restart_allowed) = (index, index);
-                    job.end_backoffs();
+                    job.end_backoffs(job.level >= V2_LEVEL);
                 }
             }
             Accepted::Write { key } => {
@@ -266,7 +312,7 @@ impl Jobs {
                 {
                     job.restart_allowed = index;
                     job.reconfigured_at = judge.now;
-                    job.end_backoffs();
+                    job.end_backoffs(false);
                 }
             }
             Accepted::SetPriority { project, priority } => {
@@ -274,6 +320,7 @@ impl Jobs {
             }
             Accepted::SetPreemptible { project, is_preemptible } => {
                 self.projects.entry(project.to_owned()).or_default().is_preemptible = is_preemptible;
+                self.has_preemption |= is_preemptible;
             }
             _ => {}
         }
@@ -288,16 +335,25 @@ impl Jobs {
         }
         if let Some(parent) = status.parent.as_ref().and_then(|parent| self.jobs.get_mut(parent)) {
             parent.changed_at = judge.now;
+            parent.children_changed_at = judge.now;
         }
 
         let job = self.jobs.get_mut(id).expect("the job was just inserted");
         job.changed_at = judge.now;
-        job.versions.insert(status.version, Arc::clone(&status.file));
+        if let Some(old) = job.versions.insert(status.version, Arc::clone(&status.file))
+            && status.version != job.status.version
+        {
+            job.restored_tasks = old.tasks;
+        }
         if status.state.is_terminal() {
             job.ended.get_or_insert_with(|| Moment::now(judge));
         }
         if status.version != job.status.version {
-            job.end_backoffs();
+            job.end_backoffs(true);
+        }
+        let has_waited = !job.status.awaits.is_empty() && status.rollout == v2::RolloutKind::Trial;
+        if has_waited || (job.status.is_paused && !status.is_paused) {
+            job.rollout_began = judge.earliest_acceptance();
         }
         job.may_have_old_deadline |= level < UPDATED_DEADLINES_LEVEL
             && status.file.update.deadline_ms != job.status.file.update.deadline_ms;
@@ -334,7 +390,9 @@ impl Jobs {
 
             attempt.release(judge, job);
             job.progressed_at = judge.now;
-            self.occupied_at.insert(attempt.executor, judge.now);
+            if attempt.may_have_failed() {
+                job.failed_on.insert(attempt.executor);
+            }
             if !attempt.is_open() {
                 self.open.remove(&id);
             }
@@ -348,10 +406,15 @@ impl Jobs {
                 let file = job.versions.get(&status.version).unwrap_or(&job.status.file);
                 self.attempts.insert(id.clone(), Attempt::new(judge, status, Arc::clone(file)));
                 self.open.insert(id.clone());
+                job.suited.insert((status.version, status.executor));
             }
             if let Some(attempt) = self.attempts.get_mut(&id).filter(|_| status.state == TaskState::Online) {
                 results::check_online(judge, &id, attempt);
             }
+        }
+
+        if let Some(before) = before.as_ref().filter(|_| old_epoch.is_none() || old_epoch == new_epoch) {
+            results::check_count_kept(judge, key, before.status, status);
         }
 
         let is_unchanged =
@@ -359,6 +422,10 @@ impl Jobs {
         let since = before.filter(is_unchanged).map_or(judge.now, |task| task.since);
         job.progressed_at = job.progressed_at.max(since);
         job.tasks.insert(key.number, Task { status, since, retry });
+
+        if let Some(epoch) = new_epoch.filter(|_| old_epoch != new_epoch) {
+            self.check_new_dependencies(judge, &AttemptId { task: key.clone(), epoch });
+        }
     }
 
     fn children<'a>(&'a self, id: &'a JobId) -> impl Iterator<Item = (&'a JobId, &'a Job)> {

@@ -3,6 +3,7 @@
 use super::{Job, Jobs};
 use crate::{
     judge::{Judge, Promise},
+    observation::Scope,
     status::{Accepted, JobStatus},
 };
 use core::time::Duration;
@@ -12,6 +13,11 @@ use quorate_proto::v1::{JobState, Overlap, TaskState};
 impl Jobs {
     pub(super) fn check_outcome(&self, judge: &mut Judge<'_>, id: &JobId, before: &JobStatus) {
         let job = &self.jobs[id];
+        let stray = job.status.awaits.iter().find(|other| !self.may_await(id, job, other));
+        judge.check(Promise::AfterKept, stray.is_none() || !job.is_active(), || {
+            format!("job {id} waits for {stray:?} without a cause")
+        });
+
         let state = job.status.state;
         if state == before.state {
             return;
@@ -22,8 +28,10 @@ impl Jobs {
             JobState::Failed => self.may_fail(judge, id, job),
             JobState::Canceling => self.may_be_canceled(job),
             JobState::Canceled => {
-                (before.state == JobState::Canceling || self.may_be_canceled(job))
-                    && self.may_stop_waiting(judge, id, job)
+                judge.check(Promise::CancelWaits, self.may_stop_waiting(judge, id, job), || {
+                    format!("job {id} is canceled before its timeout, while its processes may still run")
+                });
+                before.state == JobState::Canceling || self.may_be_canceled(job)
             }
             JobState::Unspecified | JobState::Created | JobState::Running => return,
         };
@@ -55,7 +63,9 @@ impl Jobs {
     fn may_fail(&self, judge: &Judge<'_>, id: &JobId, job: &Job) -> bool {
         let file = &job.status.file;
         let is_unsuccessful = |job: &Job| matches!(job.status.state, JobState::Failed | JobState::Canceled);
-        let has_failed_or_is_gone = |other: &JobId| self.jobs.get(other).is_none_or(is_unsuccessful);
+        let has_failed_or_is_gone = |other: &JobId| {
+            !self.is_earlier_run(job, other) && self.jobs.get(other).is_none_or(is_unsuccessful)
+        };
 
         // The coordinator of a custom job may give up, or lose its files.
         file.is_custom
@@ -64,6 +74,47 @@ impl Jobs {
             || job.versions.values().flat_map(|file| &file.after).any(has_failed_or_is_gone)
             || (file.schedule.is_none() && self.children(id).any(|(_, child)| is_unsuccessful(child)))
             || self.parent(job).is_some_and(|parent| parent.status.state == JobState::Failed)
+    }
+
+    fn may_await(&self, id: &JobId, job: &Job, other: &JobId) -> bool {
+        let mut family = core::iter::successors(Some(job), |job| self.parent(job));
+        let replaces = |job: &Job| job.versions.values().any(|file| file.schedule == Some(Overlap::Replace));
+        // `job run` starts a copy of a job at once.
+        let is_copy = job.status.parent.is_none() && id.as_str().contains(".run-");
+
+        job.status.file.after.contains(other)
+            && !is_copy
+            && (!self.is_earlier_run(job, other) || family.any(replaces))
+    }
+
+    /// Whether `other` is a run of the schedule that `job` belongs to. A run waits for the one that it replaces.
+    fn is_earlier_run(&self, job: &Job, other: &JobId) -> bool {
+        let schedule = other.as_str().rsplit_once('.').map(|(schedule, _)| schedule);
+        let mut family = core::iter::successors(Some(job), |job| self.parent(job));
+        family.any(|job| {
+            job.status.parent.as_ref().map(JobId::as_str) == schedule
+                && self.parent(job).is_some_and(|parent| parent.status.file.schedule.is_some())
+        })
+    }
+
+    /// A schedule whose last run is over starts the next one.
+    pub(super) fn check_next_run(&self, judge: &mut Judge<'_>, id: &JobId, job: &Job) {
+        let Some(period) = job.status.file.period.filter(|_| job.should_run()) else { return };
+        // The wall clock of another leader may be far behind, and an alarm may suspend new jobs.
+        let others = [Scope::WallClock, Scope::Leadership].map(|scope| judge.calm.undisturbed(scope));
+        let is_steady =
+            others.into_iter().chain([judge.calm.of_masters()]).all(|it| it <= job.created.earliest);
+
+        let is_idle = self.children(id).all(|(_, child)| child.ended.is_some())
+            && !self.open.iter().any(|attempt| attempt.task.job.as_str().starts_with(id.as_str()));
+        if is_steady && is_idle {
+            let stop_time = job.versions.values().map(|file| file.stop_timeout).max().unwrap_or_default();
+            let due =
+                (job.children_changed_at.max(job.reconfigured_at), period + stop_time + judge.settings.kill);
+            judge.check_deadline(Promise::RunOnce, judge.calm.of_all_machines(), due, || {
+                format!("job {id} should run every {period:?}, and starts no run")
+            });
+        }
     }
 
     /// The limit of a scheduled job applies to each run, and that of a job with steps to all steps together.
@@ -105,14 +156,28 @@ impl Jobs {
         let retention = job.ended.zip(job.status.file.keep);
 
         // A schedule deletes its old runs, and a coordinator its workers.
-        let is_managed = |parent: &Job| parent.status.file.schedule.is_some() || parent.status.file.is_custom;
+        let ended_runs = job
+            .status
+            .parent
+            .iter()
+            .flat_map(|parent| self.children(parent))
+            .filter(|(_, run)| run.ended.is_some())
+            .count();
+        let is_managed = |parent: &Job| {
+            let file = &parent.status.file;
+            if file.schedule.is_some() { ended_runs > file.history as usize } else { file.is_custom }
+        };
         let has_cause = matches!(request, Some(Accepted::Delete { job }) if job == id)
             || retention.is_some_and(|(ended, keep)| judge.may_have_elapsed(ended.earliest, keep))
             || self.jobs.len() > judge.settings.kept_jobs
             || job.status.parent.as_ref().is_some_and(|parent| deleted.contains(&parent))
             || self.parent(job).is_some_and(is_managed);
+        let is_needed = job.has_safeguards()
+            && self
+                .parent(job)
+                .is_some_and(|it| it.ended.is_none() && it.status.file.schedule.is_none() && !is_managed(it));
 
-        judge.check(Promise::OutcomeJustified, job.ended.is_some() && has_cause, || {
+        judge.check(Promise::DeleteTerminal, job.ended.is_some() && has_cause && !is_needed, || {
             format!(
                 "job {id} is deleted while it is {:?}, and no request or limit explains that",
                 job.status.state

@@ -1,14 +1,18 @@
 //! The status of a task follows its process: promptly, truthfully, and according to the job's retry policy.
 
-use super::{Job, Retry, attempt::Attempt, rollouts::can_fail};
+use super::{Job, Jobs, Retry, attempt::Attempt, rollouts::can_fail};
 use crate::{
     failover::Failover,
     judge::{Judge, Promise},
+    known::KnownFault,
     observation::{Exit, Scope},
     status::{JobStatus, TaskStatus},
 };
 use core::time::Duration;
-use quorate_core::{level::OPERATED_LEVEL, types::AttemptId};
+use quorate_core::{
+    level::OPERATED_LEVEL,
+    types::{AttemptId, Epoch, TaskKey},
+};
 use quorate_proto::{
     v1::{self as pb, JobState, TaskState},
     v2::RolloutKind,
@@ -177,7 +181,12 @@ impl Ending<'_> {
         let policy = job.file.retry;
         let reset_after = Duration::from_millis(policy.reset_after_ms);
         let started_at = attempt.process.and_then(|it| it.started_at).filter(|_| !attempt.was_relaunched);
-        let may_reset = judge.may_have_elapsed(started_at.unwrap_or(attempt.assigned_at), reset_after);
+        let has_timed_out = attempt.may_have_timed_out(judge)
+            && attempt
+                .process
+                .is_some_and(|it| !it.may_be_unhealthy && matches!(it.exit, Some((_, Exit::Stopped))));
+        let may_reset =
+            !has_timed_out && judge.may_have_elapsed(started_at.unwrap_or(attempt.assigned_at), reset_after);
         let must_reset = attempt.online_at.is_some_and(|online_at| {
             let surely_online = judge.earliest_acceptance().since(online_at.max(judge.calm.of_masters()));
             surely_online > judge.longest(reset_after) && !attempt.may_have_timed_out(judge)
@@ -194,16 +203,28 @@ impl Ending<'_> {
 
         let is_at_limit = is_counted && policy.max_failures != 0 && after.failures >= policy.max_failures;
         // A failure during a rolling update fails the update instead.
-        let is_spared = matches!(job.rollout, RolloutKind::Change | RolloutKind::Replacement)
-            || (job.file.is_service && attempt.may_stop);
+        let is_spared = matches!(job.rollout, RolloutKind::Change | RolloutKind::Replacement);
+        let may_be_spared = job.file.is_service && attempt.may_stop;
         let has_failed = after.state == TaskState::Failed;
-        judge.check(Promise::Tries, has_failed == is_at_limit || (is_spared && !has_failed), || {
-            format!(
-                "{id} has {} of {} failures, and its task is {:?}",
-                after.failures, policy.max_failures, after.state
-            )
-        });
+        judge.check(
+            Promise::Tries,
+            has_failed == (is_at_limit && !is_spared) || (may_be_spared && !has_failed),
+            || {
+                format!(
+                    "{id} has {} of {} failures, and its task is {:?}",
+                    after.failures, policy.max_failures, after.state
+                )
+            },
+        );
     }
+}
+
+/// Only the end of an attempt, or another version, changes the failure count of a task.
+pub(super) fn check_count_kept(judge: &mut Judge<'_>, key: &TaskKey, before: TaskStatus, after: TaskStatus) {
+    let expected = if after.version == before.version { before.failures } else { 0 };
+    judge.check(Promise::Tries, after.failures == expected, || {
+        format!("the failure count of task {key} goes from {} to {}", before.failures, after.failures)
+    });
 }
 
 /// The delay after the given number of failures.
@@ -211,6 +232,25 @@ fn backoff(policy: &pb::RetryPolicy, failures: u32) -> Duration {
     let growth = f64::from(policy.backoff_growth_percent) / 100.0;
     let grown = policy.backoff_initial_ms as f64 * growth.powf(f64::from(failures.saturating_sub(1)));
     Duration::from_millis(grown.min(policy.backoff_max_ms as f64) as u64)
+}
+
+impl Jobs {
+    /// A task that has succeeded is not started again once its executor is back and could report the result.
+    pub(super) fn check_rerun(&self, judge: &mut Judge<'_>, fleet: &Failover, id: &AttemptId) {
+        let Some(job) = self.jobs.get(&id.task.job).filter(|job| !job.status.file.is_service) else { return };
+        let first = AttemptId { task: id.task.clone(), epoch: Epoch(job.status.created.0.min(id.epoch.0)) };
+
+        for (earlier, attempt) in self.attempts.range(&first..id) {
+            let Some(process) = attempt.process else { continue };
+            let is_known = process.exit.is_some_and(|(_, exit)| exit == Exit::Success)
+                && !process.is_signaled()
+                && judge.calm.undisturbed(Scope::Executor(process.machine)) < attempt.assigned_at
+                && !fleet.has_lapsed_since(judge, process.machine, judge.now);
+            judge.check_known(KnownFault::FinishedTaskRunsAgain, !is_known, || {
+                format!("{id} starts, although {earlier} has succeeded on machine {}", process.machine)
+            });
+        }
+    }
 }
 
 pub(super) fn check_online(judge: &mut Judge<'_>, id: &AttemptId, attempt: &mut Attempt) {
@@ -231,6 +271,16 @@ pub(super) fn check_deadlines(judge: &mut Judge<'_>, fleet: &Failover, id: &Atte
     judge.check(Promise::StatusPrompt, fleet.registration(attempt.executor).is_some(), || {
         format!("{id} is listed on executor {}, which is gone", attempt.executor)
     });
+
+    if let Some((since, timeout)) = fleet.registration(attempt.executor).map(|it| it.silence(judge)) {
+        // The masters look at a disconnected executor once in each further lease period.
+        let patience =
+            if attempt.file.outlives_lease { attempt.file.replace_after + timeout } else { Duration::ZERO };
+        let due = (since.max(attempt.assigned_at), timeout + patience);
+        judge.check_deadline(Promise::ExpiryPrompt, judge.calm.of_masters(), due, || {
+            format!("executor {} is silent, and {id} is not replaced", attempt.executor)
+        });
+    }
 
     let calm = fleet.calm_of(judge, attempt.executor);
     let Some(process) = attempt.process else {

@@ -26,7 +26,7 @@ impl Jobs {
         request: Option<Accepted<'_>>,
     ) {
         let is_ordered = match request {
-            Some(Accepted::Apply { job } | Accepted::Control { job, action: JobAction::RollBack }) => {
+            Some(Accepted::Apply { job } | Accepted::Control { job, action: JobAction::RollBack, .. }) => {
                 job == id.as_str()
             }
             _ => false,
@@ -37,6 +37,19 @@ impl Jobs {
         }
 
         let job = self.jobs.get_mut(id).expect("the job was just updated");
+        let version = job.status.version;
+        if is_ordered && matches!(request, Some(Accepted::Control { version: 0, .. })) {
+            let expected = job.good_versions[usize::from(before.rollout != RolloutKind::Change)];
+            judge.check(Promise::RollbackJustified, version == expected, || {
+                format!("job {id} is rolled back to version {version}, instead of {expected}")
+            });
+        }
+        if !matches!(job.status.rollout, RolloutKind::Change | RolloutKind::Replacement)
+            && version != job.good_versions[0]
+        {
+            job.good_versions = [version, job.good_versions[0]];
+        }
+
         if job.status.version != before.version {
             job.rollout_began = judge.earliest_acceptance();
         }
@@ -55,6 +68,13 @@ impl Jobs {
             let may_roll_back = before.rollout == RolloutKind::Change && !policy.halt_on_failure;
             judge.check(Promise::RollbackJustified, may_roll_back, || {
                 format!("job {id} leaves version {version}, although no update that may be rolled back was in progress")
+            });
+
+            // A version whose ports would not suffice for more tasks keeps its own count.
+            let (tasks, larger) = (job.status.file.tasks, before.file.tasks.max(job.restored_tasks));
+            let is_right = tasks == larger || before.file.tasks == 0 || job.status.file.has_first_port;
+            judge.check(Promise::RollbackJustified, is_right, || {
+                format!("job {id} is rolled back with {tasks} tasks, instead of {larger}")
             });
         }
 

@@ -1,17 +1,13 @@
-//! A failed task waits for its backoff, and a task that obviously fits somewhere does not stay pending.
+//! A task is assigned only after its backoff and its dependencies.
 
-use super::{Job, Jobs, Retry, Task};
+use super::{Jobs, Retry};
 use crate::{
-    failover::{Failover, Registration},
     judge::{Judge, Promise},
+    known::KnownFault,
 };
-use core::time::Duration;
-use quorate_core::types::{AttemptId, ExecutorId, Time};
-use quorate_proto::v1::TaskState;
+use quorate_core::types::{AttemptId, ExecutorId, JobId, Time};
+use quorate_proto::v2::RolloutKind;
 use std::collections::BTreeMap;
-
-/// The masters wait this long before they place a task again that an executor has handed back.
-const HANDBACK_PAUSE: Duration = Duration::from_millis(quorate_core::limits::REFUSED_WAIT_MS);
 
 pub(super) fn check_assignment(judge: &mut Judge<'_>, id: &AttemptId, retry: Option<Retry>) {
     let Some(Retry { failed_at, backoff, .. }) = retry else { return };
@@ -24,26 +20,24 @@ pub(super) fn check_assignment(judge: &mut Judge<'_>, id: &AttemptId, retry: Opt
 }
 
 impl Jobs {
-    pub(super) fn check_start_deadlines(&mut self, judge: &mut Judge<'_>, fleet: &Failover) {
-        self.note_occupied_executors(judge.now);
-        // Applied services reserve capacity in ways that the status does not show.
-        let mut services = self.jobs.values().filter(|job| job.is_active() && job.status.file.is_service);
-        let may_be_reserved = services.any(|job| job.status.file.is_applied);
+    /// A new version of a service waits for the batch jobs that it has added to its `after` list.
+    pub(super) fn check_new_dependencies(&self, judge: &mut Judge<'_>, id: &AttemptId) {
+        let attempt = &self.attempts[id];
+        let job = &self.jobs[&id.task.job];
+        let is_unfinished = |other: &&JobId| {
+            self.jobs.get(other).is_some_and(|other| {
+                !other.status.file.is_service
+                    && other.is_active()
+                    && other.created.latest <= job.reconfigured_at
+            })
+        };
 
-        for (id, job) in self.jobs.iter().filter(|(_, job)| job.should_run() && !job.has_predecessor) {
-            for (number, task) in job.tasks.iter().filter(|(_, task)| task.status.state == TaskState::Pending)
-            {
-                let kept = kept_executor(fleet, job, task)
-                    .map(|executor| (fleet.calm_of(judge, executor), executor));
-                let idle = self.longest_idle_executor(judge, fleet, job).filter(|_| !may_be_reserved);
-                let Some((calm, executor)) = kept.into_iter().chain(idle).min() else { continue };
-
-                let allowed = task.retry.map_or(HANDBACK_PAUSE, |retry| retry.backoff);
-                let since = task.since.max(job.reconfigured_at);
-                judge.check_deadline(Promise::StartPrompt, calm, (since, allowed), || {
-                    format!("task {id}/{number} is pending, although executor {executor} has capacity for it")
-                });
-            }
+        let has_older_version = job.versions.range(..attempt.version).next().is_some();
+        if has_older_version && job.status.rollout == RolloutKind::Change {
+            let awaited = attempt.file.after.iter().find(is_unfinished);
+            judge.check_known(KnownFault::ChangeIgnoresAfter, awaited.is_none(), || {
+                format!("{id} of version {} is assigned before {awaited:?} has finished", attempt.version)
+            });
         }
     }
 
@@ -65,47 +59,4 @@ impl Jobs {
             }
         }
     }
-
-    fn note_occupied_executors(&mut self, now: Time) {
-        let services = self.jobs.values().filter(|job| job.is_active() && job.status.file.is_service);
-        let kept = services.flat_map(|job| job.tasks.values()).filter_map(|task| Some(task.retry?.executor));
-
-        for executor in self.open.iter().map(|id| self.attempts[id].executor).chain(kept) {
-            self.occupied_at.insert(executor, now);
-        }
-    }
-
-    /// The executor that has been calm and empty for longest and can run any task of a job, with that time.
-    fn longest_idle_executor(
-        &self,
-        judge: &Judge<'_>,
-        fleet: &Failover,
-        job: &Job,
-    ) -> Option<(Time, ExecutorId)> {
-        let file = &job.status.file;
-        let suitable = fleet.registrations().filter(|(_, it)| it.drain.is_none() && it.slots >= file.slots);
-        let idle_since = |(id, registration): (ExecutorId, &Registration)| {
-            let occupied_at = self.occupied_at.get(&id).copied().unwrap_or_default();
-            (fleet.calm_of(judge, id).max(occupied_at).max(registration.drain_changed_at), id)
-        };
-        suitable.filter(|_| !file.has_constraints && !file.is_applied).map(idle_since).min()
-    }
-}
-
-/// The executor on which a failed task of a service keeps its capacity.
-fn kept_executor(fleet: &Failover, job: &Job, task: &Task) -> Option<ExecutorId> {
-    let file = &job.status.file;
-    let retry = task.retry.filter(|retry| retry.failed_at != Time(0))?;
-    let registration = fleet.registration(retry.executor)?;
-
-    let is_kept = file.is_service
-        && job.has_safeguards()
-        // Another version may need more capacity.
-        && task.status.version == job.status.version
-        && file.project.is_empty()
-        && !file.has_anti_affinity
-        && registration.drain.is_none()
-        && registration.drain_changed_at < task.since
-        && job.reconfigured_at < task.since;
-    is_kept.then_some(retry.executor)
 }

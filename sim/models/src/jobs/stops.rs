@@ -1,15 +1,19 @@
 //! A process is stopped only for a cause, and gets its grace period. A process that must stop does so in time.
 
-use super::{Job, Jobs, attempt::Attempt};
+use super::{Job, Jobs, Task, attempt::Attempt};
 use crate::{
     failover::{Drain, Failover},
+    job_file::JobFile,
     judge::{Judge, Promise},
+    known::KnownFault,
     observation::{ProcessEvent, Scope},
-    status::JobFile,
 };
 use core::time::Duration;
 use quorate_core::types::{AttemptId, Time};
-use quorate_proto::v1::{ExecutorDrain, TaskState};
+use quorate_proto::{
+    v1::{ExecutorDrain, TaskState},
+    v2::RolloutKind,
+};
 
 /// The longest time that a simulated health check takes.
 const CHECK_TIME: Duration = Duration::from_millis(50);
@@ -41,6 +45,106 @@ impl Jobs {
                 || id.epoch.0 <= job.restart_allowed.0
                 || (project.is_preemptible && preemptors.iter().any(outranks))
                 || registration.and_then(|it| it.drain).is_some_and(|it| may_evict(judge, it, &attempt.file));
+        }
+    }
+
+    /// A healthy task of a service that has asked for more availability serves until another takes its place.
+    pub(super) fn check_last_copy(
+        &self,
+        judge: &mut Judge<'_>,
+        fleet: &Failover,
+        id: &AttemptId,
+        signal: ProcessEvent,
+    ) {
+        let attempt = &self.attempts[id];
+        let Some((job, process)) = self.jobs.get(&id.task.job).zip(attempt.live_process()) else { return };
+        let file = &job.status.file;
+        let is_wanted = job.should_run()
+            && attempt.is_serving()
+            && (file.is_system || id.task.number < file.tasks)
+            && job.reconfigured_at < attempt.assigned_at;
+        if !is_wanted || !(file.outlives_lease || file.starts_first) {
+            return;
+        }
+
+        let others = self.open.range(super::attempts_of(&id.task.job)).filter(|other| *other != id);
+        let serving = others.filter(|other| self.attempts[other].is_serving()).count() as u32;
+        let message =
+            || format!("{id} is {signal:?}, which leaves {serving} of {} tasks serving", file.tasks);
+
+        let is_executor_ending =
+            judge.calm.undisturbed(Scope::Executor(process.machine)) >= attempt.assigned_at;
+        let drain = fleet.registration(attempt.executor).and_then(|it| it.drain);
+        let is_shutdown = is_executor_ending && signal == ProcessEvent::Terminated && !self.has_preemption;
+        if is_shutdown && file.starts_first && drain.is_none_or(|it| it.mode == ExecutorDrain::Leaving) {
+            judge.check_known(KnownFault::ShutdownIgnoresStartFirst, serving >= file.tasks, message);
+        } else if !is_executor_ending && file.outlives_lease && attempt.was_lost && drain.is_none() {
+            judge.check_known(KnownFault::OnlyCopyKilledOnReturn, serving >= file.tasks, message);
+        }
+    }
+
+    /// System tasks stop last, both during a drain and when their executor shuts down.
+    pub(super) fn check_system_task(
+        &self,
+        judge: &mut Judge<'_>,
+        fleet: &Failover,
+        id: &AttemptId,
+        signal: ProcessEvent,
+    ) {
+        let attempt = &self.attempts[id];
+        let Some(job) = self.jobs.get(&id.task.job).filter(|job| job.status.file.is_system) else { return };
+        let registration = fleet.registration(attempt.executor);
+        let drain = registration.and_then(|it| it.drain);
+        let may_be_early = !job.should_run()
+            || registration.is_none_or(|it| !it.delays_stops)
+            || job.reconfigured_at >= attempt.assigned_at
+            || job.status.rollout != RolloutKind::Unspecified
+            || self.has_preemption
+            || drain.is_some_and(|it| {
+                it.deadline.is_none_or(|deadline| judge.may_have_elapsed(it.earliest, deadline))
+            });
+        if signal != ProcessEvent::Terminated || !attempt.is_serving() || may_be_early {
+            return;
+        }
+
+        let other = self.open.iter().find(|other| {
+            let other = &self.attempts[other];
+            other.executor == attempt.executor
+                && other.is_listed
+                && !other.file.is_system
+                && other.live_process().is_some_and(|it| it.started_at.is_some() && !it.is_killed)
+        });
+        judge.check(Promise::DrainKind, other.is_none(), || {
+            format!("the system task {id} is stopped while {other:?} still runs on its executor")
+        });
+    }
+
+    /// The status shows in time that a task is being stopped.
+    pub(super) fn check_status_of_stop(
+        &self,
+        judge: &mut Judge<'_>,
+        fleet: &Failover,
+        id: &AttemptId,
+        attempt: &Attempt,
+    ) {
+        let Some(job) = self.jobs.get(&id.task.job).filter(|_| attempt.is_listed) else { return };
+        let is_serving = |task: &Task| task.status.state == TaskState::Online && !task.status.is_stopping;
+        if !job.tasks.get(&id.task.number).is_some_and(is_serving) {
+            return;
+        }
+
+        if let Some(due) = attempt.online_at.zip(attempt.file.task_time_limit).filter(|_| job.is_active()) {
+            judge.check_masters_deadline(Promise::TimeLimited, due, || {
+                format!("{id} has reached its time limit, and is not asked to stop")
+            });
+        }
+        if let Some(terminated_at) = attempt.live_process().and_then(|it| it.terminated_at)
+            && self.published.contains(&id.task)
+        {
+            let calm = fleet.calm_of(judge, attempt.executor);
+            judge.check_deadline(Promise::Published, calm, (terminated_at, Duration::ZERO), || {
+                format!("{id} has received SIGTERM, and is still in service discovery")
+            });
         }
     }
 

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 impl Catalog {
     fn is_live_writer(&self, id: ParticipantId) -> bool {
-        self.writers.contains(&id) && self.participants.contains(&id)
+        self.writers.contains(&id) && self.participants.contains_key(&id)
     }
 
     fn channels(&self) -> impl Iterator<Item = (CollectionId, u32)> {
@@ -32,6 +32,11 @@ impl Catalog {
             if !self.collections.contains_key(&key.0) {
                 continue;
             }
+
+            let is_fenced = to == ParticipantId(0) || Some(&channel.epoch) > self.epochs.get(key);
+            judge.check(Promise::ChannelKept, is_fenced, || {
+                format!("channel {} of collection {} goes to writer {to} without a new epoch", key.1, key.0)
+            });
 
             let shares = self.shares();
             let is_needed = match (shares.get(&from), shares.get(&to)) {

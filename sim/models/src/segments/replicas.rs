@@ -13,20 +13,24 @@ use quorate_proto::{
 
 /// Replicas move while the emptiest node's memory utilization is below this share of the fullest node's.
 const BALANCED_SHARE: f64 = 0.9;
+/// Covers the rounding of utilizations.
+const MARGIN: f64 = 0.02;
+/// With more segments on a node, the masters consider only its oldest and its newest ones for a move.
+const COMPARED_SEGMENTS: usize = 16;
 
-fn serves(replica: &v2::Copy) -> bool {
+pub(super) fn serves(replica: &v2::Copy) -> bool {
     matches!(replica.state(), CopyState::Loaded | CopyState::Leaving)
 }
 
 /// Whether a replica is meant to stay on its node.
-fn stays(replica: &v2::Copy) -> bool {
+pub(super) fn stays(replica: &v2::Copy) -> bool {
     matches!(replica.state(), CopyState::Loading | CopyState::Loaded)
 }
 
 impl Catalog {
     fn live_node(&self, id: u64) -> Option<&v2::QueryNode> {
         let id = ParticipantId(id);
-        self.query_nodes.get(&id).filter(|_| self.participants.contains(&id))
+        self.query_nodes.get(&id).filter(|_| self.participants.contains_key(&id))
     }
 
     /// Whether a node may get and keep replicas.
@@ -34,14 +38,29 @@ impl Catalog {
         self.live_node(id).is_some_and(|node| !node.draining)
     }
 
-    fn open_nodes(&self) -> impl Iterator<Item = &v2::QueryNode> {
+    pub(super) fn open_nodes(&self) -> impl Iterator<Item = &v2::QueryNode> {
         self.query_nodes.values().filter(|node| self.is_open(node.participant))
     }
 
     /// The memory that the chosen replicas take on a node.
-    fn used_bytes(&self, node: u64, counts: impl Fn(&v2::Copy) -> bool) -> u64 {
+    pub(super) fn used_bytes(&self, node: u64, counts: impl Fn(&v2::Copy) -> bool) -> u64 {
         let here = |place: &&v2::Place| place.copies.iter().any(|it| it.node == node && counts(it));
         self.replicas.values().filter(here).fold(0, |sum, place| sum.saturating_add(place.memory_bytes))
+    }
+
+    /// The nodes that could take another replica of a segment.
+    pub(super) fn candidates(&self, place: &v2::Place) -> impl Iterator<Item = &v2::QueryNode> {
+        let tenant = self.loads.get(&CollectionId(place.collection)).map_or("", |load| &load.tenant);
+        let is_allowed = move |node: u64| {
+            tenant.is_empty() || self.tenant_nodes.get(tenant).is_some_and(|it| it.nodes.contains(&node))
+        };
+
+        self.open_nodes().filter(move |node| {
+            is_allowed(node.participant)
+                && place.copies.iter().all(|it| it.node != node.participant)
+                && self.used_bytes(node.participant, |_| true).saturating_add(place.memory_bytes)
+                    <= node.memory_bytes
+        })
     }
 
     fn utilization(&self, node: &v2::QueryNode) -> f64 {
@@ -53,7 +72,7 @@ impl Catalog {
     }
 
     /// The load that a segment's replicas follow, unless the segment is no longer in a loaded collection.
-    fn load_of(&self, id: SegmentId) -> Option<&v2::CollectionLoad> {
+    pub(super) fn load_of(&self, id: SegmentId) -> Option<&v2::CollectionLoad> {
         let segment = self.segments.get(&id).filter(|it| it.state() == SegmentState::Flushed)?;
         let collection = CollectionId(segment.collection);
         self.loads.get(&collection).filter(|_| self.collections.contains_key(&collection))
@@ -93,6 +112,18 @@ impl Catalog {
 
         for old in before.copies.iter().filter(is_evicted).filter(|old| self.is_open(old.node)) {
             let utilization = self.live_node(old.node).map_or(0.0, |node| self.utilization(node));
+            let added = after.copies.iter().filter(|new| before.copies.iter().all(|it| it.node != new.node));
+            for to in added.filter_map(|new| self.live_node(new.node)) {
+                let filled = (self.used_bytes(to.participant, stays) + after.memory_bytes) as f64
+                    / to.memory_bytes as f64;
+                judge.check(Promise::ReplicaKept, filled < utilization, || {
+                    format!(
+                        "segment {} moves to query node {}, which makes nothing more even",
+                        after.segment, to.participant
+                    )
+                });
+            }
+
             judge.check(Promise::ReplicaKept, emptiest <= utilization * BALANCED_SHARE + 0.001, || {
                 format!(
                     "segment {} leaves query node {}, which is {utilization:.3} full; the emptiest is {emptiest:.3} full",
@@ -100,6 +131,43 @@ impl Catalog {
                 )
             });
         }
+    }
+
+    /// A tenant that may use fewer query nodes than it should, although there are more.
+    pub(super) fn short_tenant(&self) -> Option<String> {
+        self.tenant_nodes.iter().find_map(|(name, set)| {
+            let open = set.nodes.iter().filter(|node| self.is_open(**node)).count();
+            let wanted = self.open_nodes().count().min(*self.tenant_sizes.get(name)? as usize);
+            (open < wanted).then(|| format!("tenant {name} has {open} query nodes instead of {wanted}"))
+        })
+    }
+
+    /// A replica whose move would make two clearly uneven nodes more even, while no other move is in progress.
+    pub(super) fn imbalance(&self) -> Option<String> {
+        let is_settled = |place: &v2::Place| {
+            place.copies.len() == place.replicas as usize
+                && place.copies.iter().all(|it| it.state() == CopyState::Loaded)
+        };
+        if self.replicas.len() > COMPARED_SEGMENTS || !self.replicas.values().all(is_settled) {
+            return None;
+        }
+
+        self.replicas.values().find_map(|place| {
+            let to = self
+                .candidates(place)
+                .min_by(|one, two| self.utilization(one).total_cmp(&self.utilization(two)))?;
+            let (before, added) = (self.utilization(to), place.memory_bytes as f64 / to.memory_bytes as f64);
+            let is_fuller = |from: &&v2::QueryNode| {
+                let share = self.utilization(from);
+                before < share * (BALANCED_SHARE - MARGIN) && before + added < share * (1.0 - MARGIN)
+            };
+
+            let from = place.copies.iter().filter_map(|it| self.live_node(it.node)).find(is_fuller)?;
+            Some(format!(
+                "segment {} stays on query node {}, although node {} is emptier",
+                place.segment, from.participant, to.participant
+            ))
+        })
     }
 
     pub(super) fn misplaced_segment(&self) -> Option<String> {
@@ -126,14 +194,8 @@ impl Catalog {
                 ));
             }
 
-            // The status does not show which nodes a tenant may use.
-            let is_lacking = staying.len() < load.replicas as usize && load.tenant.is_empty();
-            let fits = |node: &&v2::QueryNode| {
-                place.copies.iter().all(|it| it.node != node.participant)
-                    && self.used_bytes(node.participant, |_| true).saturating_add(place.memory_bytes)
-                        <= node.memory_bytes
-            };
-            let node = self.open_nodes().filter(|_| is_lacking).find(fits)?;
+            let is_lacking = staying.len() < load.replicas as usize;
+            let node = self.candidates(place).next().filter(|_| is_lacking)?;
             Some(format!(
                 "segment {id} lacks a replica, although query node {} has memory for it",
                 node.participant

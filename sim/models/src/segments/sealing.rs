@@ -3,6 +3,7 @@
 use super::Catalog;
 use crate::{
     judge::{Judge, Promise},
+    known::KnownFault,
     status::Accepted,
 };
 use quorate_core::types::{CollectionId, SegmentId, Timestamp};
@@ -51,6 +52,12 @@ impl Sealing {
         let Some((before, after)) = catalog.segments.get(&id).zip(segment) else { return };
         let collection = CollectionId(after.collection);
         let Some(capacity) = catalog.collections.get(&collection).map(|it| it.segment_rows) else { return };
+
+        // The replacement of an assigned writer may also store rows that were never acknowledged.
+        let is_possible = after.rows <= capacity || !catalog.writers.is_empty();
+        judge.check_known(KnownFault::ReportBeyondCapacity, is_possible, || {
+            format!("segment {id} is listed with {} rows, but holds at most {capacity}", after.rows)
+        });
 
         let state = after.state();
         let read_below = self.read_below.get(&(collection, after.channel)).copied().unwrap_or(0);

@@ -2,7 +2,7 @@
 
 use super::{Memory, Step, is_active, job as find};
 use crate::{
-    common::fixtures::SCHEDULE_PERIOD_MS,
+    common::fixtures::{SCHEDULE_PERIOD_MS, YEARLY},
     oracle::{Invariant, Ledger, pages::reservations, reading::job_ended},
 };
 use pb::{JobState, JobType, Overlap, TaskState};
@@ -102,7 +102,9 @@ fn runs(
         + usize::from(
             schedule.overlap() == Overlap::Unspecified && reservations(step.before).iter().any(is_stopping),
         );
-    let is_wanted = run > was.done_wall_ms
+    let is_yearly = schedule.cron == YEARLY;
+    let is_wanted = !is_yearly
+        && run > was.done_wall_ms
         && step.after.out_of_space().is_none()
         && (schedule.skip_after_ms == 0 || wall_ms - run <= schedule.skip_after_ms)
         && open < if schedule.overlap() == Overlap::Unspecified { 1 } else { OPEN_RUNS }
@@ -121,7 +123,7 @@ fn runs(
         Invariant::RunOnce,
         is_started == is_wanted
             && !job.progress().paused
-            && cursor.next_wall_ms == done - done % SCHEDULE_PERIOD_MS + SCHEDULE_PERIOD_MS,
+            && (is_yearly || cursor.next_wall_ms == done - done % SCHEDULE_PERIOD_MS + SCHEDULE_PERIOD_MS),
         says,
     );
     if is_started {

@@ -129,7 +129,8 @@ impl Invariant {
             | Self::LeaseRenewed => Rule::Liveness,
             Self::RequestEffective => Rule::AnswerCommitted,
             Self::RejectionJustified => Rule::ValidTaken,
-            Self::SummaryTrue => Rule::ListTrue,
+            Self::SummaryTrue | Self::ExplanationTrue => Rule::ListTrue,
+            Self::VersionJustified => Rule::RollsGently,
             Self::ExpiryJustified => Rule::DeathLast,
             Self::ExpiryPrompt
             | Self::StatusPrompt

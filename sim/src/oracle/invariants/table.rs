@@ -341,6 +341,8 @@ invariants! {
     RequestEffective = "M5 an accepted request has its effect",
     RejectionJustified = "M5 a request is rejected only for a cause",
     SummaryTrue = "M5 lists and totals agree with the records",
+    ExplanationTrue = "M5 the history, the reasons to wait and the warnings of a job agree with its tasks",
+    VersionJustified = "M3 a service gets a new version exactly when its tasks have to be replaced",
 
     // The contract between the core and its driver.
     Answered = "D4 a request is answered within its time",

@@ -70,7 +70,7 @@ fn withdraw(model: &mut Model, keys: Vec<(Bytes, i64)>) {
     }
 }
 
-/// The keys and values of a task, if it serves. Simulated jobs have at most one rule of their own, for the port `http`.
+/// The keys and values of a task, if it serves. Simulated jobs have at most one rule of their own.
 fn entries(state: &State, key: &TaskKey) -> Option<Vec<(String, String)>> {
     let job = state.job(&key.job).filter(|job| job.progress.is_some())?;
     let task = state.task(key).filter(|it| it.state() == pb::TaskState::Online && it.stopping.is_empty())?;
@@ -90,6 +90,6 @@ fn entries(state: &State, key: &TaskKey) -> Option<Vec<(String, String)>> {
     let chosen = extension
         .publish
         .iter()
-        .map(|_| Some((format!("proxy/{}", key.number), format!("to {}", address("http")?))));
+        .map(|rule| Some((format!("proxy/{}", key.number), format!("to {}", address(&rule.port)?))));
     own.chain(chosen).collect()
 }

@@ -13,6 +13,8 @@ use quorate_core::{level::SHIPPED_LEVEL, limits};
 const DEFAULT_TIMING: [u64; 5] = [50, 250, 450, 400, 5_000];
 /// The time in which a cluster settles, without the remaining work, in milliseconds.
 const SETTLE_MS: u64 = 120_000;
+/// With small pieces, a cluster needs many commits to free its compacted changes. It has at most this many.
+const CLEANED_ITEMS: u64 = 10_000;
 
 pub(super) fn empty_plan(seed: u64) -> Plan {
     Plan {
@@ -184,13 +186,15 @@ impl Draft {
             self.plan.core = None;
         }
 
+        let round_ms = self.round_ms();
         let Self { mut plan, actions, setting_changes, .. } = self;
-        plan.settle_ms = (plan.settle_ms + work_ms(&plan)).min(TIME_MOST_MS);
-
         let mut settings = Settings::implied_by(&plan);
         for change in setting_changes {
             change(&mut settings);
         }
+
+        let cleanup_ms = (CLEANED_ITEMS * round_ms).checked_div(settings.piece_items as u64).unwrap_or(0);
+        plan.settle_ms = (plan.settle_ms + work_ms(&plan) + cleanup_ms).min(TIME_MOST_MS);
         RunPlan { base: plan, settings: Some(settings), actions }
     }
 
@@ -237,6 +241,10 @@ impl Draft {
         let bytes: u64 = large.sum();
 
         let masters = &mut self.plan.masters;
+        if bytes > 0 {
+            // A thousand snapshots of that size would take as long as twenty other seeds.
+            masters.snapshot_entries = masters.snapshot_entries.max(50);
+        }
         if masters.log.snapshot_rate > 0 {
             masters.log.snapshot_rate = masters.log.snapshot_rate.max(bytes / SECONDS);
         }

@@ -45,6 +45,8 @@ pub(super) struct Draft {
     draws: RefCell<Rng>,
     /// By how many percent the present feature stretches the pauses between its requests.
     pace: u64,
+    /// How long the user of the present feature works, and then rests, in turns.
+    breaks_ms: (u64, u64),
     /// The clients that no feature owns, the next one to be used again first.
     shared: Vec<u8>,
     /// How many clients the present feature may still own, and how many all remaining features may.
@@ -72,6 +74,7 @@ impl Draft {
             new_client,
             draws: RefCell::new(draws_for(seed, "cluster")),
             pace: 100,
+            breaks_ms: (1, 0),
             shared: Vec::new(),
             own_clients: (0, own_clients),
         };
@@ -85,7 +88,22 @@ impl Draft {
     pub(super) fn begin(&mut self, feature: &str, own_clients: u8) {
         self.own_clients = (own_clients, self.own_clients.1 - self.own_clients.0);
         self.draws.replace(draws_for(self.plan.seed, feature));
-        self.pace = self.pick(&[60, 100, 100, 150, 400]);
+        self.pace = self.pick(&[60, 100, 150, 200, 400]);
+        self.breaks_ms = (1, 0);
+    }
+
+    /// In some seeds, the features that call this all rest at the same times. Only timers then keep the cluster going.
+    pub(super) fn take_breaks(&mut self, percent_of_seeds: u64) {
+        let draws = &mut draws_for(self.plan.seed, "breaks");
+        if draws.range(0, 99) < percent_of_seeds {
+            self.breaks_ms = (draws.range(1_000, 4_000), draws.range(2_500, 6_000));
+        }
+    }
+
+    pub(super) fn without_breaks(&self, mut times: Vec<u64>) -> Vec<u64> {
+        let (work_ms, rest_ms) = self.breaks_ms;
+        times.retain(|at_ms| (at_ms - READY_MS) % (work_ms + rest_ms) < work_ms);
+        times
     }
 
     /// A number from `least` to `most`, inclusive.
@@ -198,7 +216,7 @@ impl Draft {
 
     /// Times that are about `gap_ms` apart, multiplied by the pace that the feature has in this seed.
     pub(super) fn paced(&self, gap_ms: u64) -> Vec<u64> {
-        self.times(1, gap_ms * self.pace / 50)
+        self.without_breaks(self.times(1, gap_ms * self.pace / 50))
     }
 
     pub(super) fn ask(&mut self, client: u8, at_ms: u64, operation: Operation) {

@@ -17,10 +17,11 @@ pub(crate) use swarm::{feature_names, unmet_pairs};
 
 use super::{Plan, RunPlan};
 use draft::Draft;
+use feature::Group;
 use swarm::Swarm;
 
 /// Increased with every change of the plans that seeds generate.
-pub const GENERATOR: u32 = 44;
+pub const GENERATOR: u32 = 45;
 
 /// The limits of generated plans.
 #[derive(Clone, Copy, Debug)]
@@ -59,6 +60,7 @@ impl RunPlan {
 
         for feature in &swarm.features {
             draft.begin(feature.name, feature.own_clients);
+            draft.take_breaks(if feature.group == Group::Workload { 25 } else { 0 });
             (feature.add)(&mut draft);
         }
 

@@ -4,7 +4,7 @@
 mod log;
 
 use crate::{
-    bugs::planted::current_key,
+    bugs::known::bug_arguments,
     oracle::{InvariantViolation, Violation},
     plan::{Plan, RunPlan},
     reports::{explanation::explain, timeline},
@@ -171,7 +171,7 @@ fn older(path: &Path, level: Level, full: &ShrunkRun) -> Option<RunPlan> {
 }
 
 fn command(level: Level, path: &Path) -> String {
-    let bug = current_key().map_or_else(String::new, |bug| format!(" --bug {bug}"));
+    let bug = bug_arguments();
     format!("{} replay {}{bug}", level.command(), quoted(&path.display().to_string()))
 }
 

@@ -41,7 +41,8 @@ const RESOURCES: &str = "job-resources";
 /// One preparation of a task in sixteen is slow, and takes up to this long.
 const SLOW_PREPARATION_MS: u64 = 600;
 
-pub(super) const FOR_MODELS: Executors = Executors { name, preparation_ms: SLOW_PREPARATION_MS };
+pub(super) const FOR_MODELS: Executors =
+    Executors { name, preparation_ms: SLOW_PREPARATION_MS, sees_requests: false };
 
 /// The state of a machine.
 pub(super) struct Machine {

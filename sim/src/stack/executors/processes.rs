@@ -4,7 +4,7 @@
 use crate::{
     common::random::{Purpose, again, within},
     machines::{executor::Process, process_options::Hosted},
-    oracle::{Invariant, health::run_health_check, processes::ProcessReport, results::Claim},
+    oracle::{Invariant, processes::ProcessReport, results::Claim},
     plan::Behaviour,
     stack::{MILLISECOND, Simulation, World},
 };
@@ -306,7 +306,7 @@ impl World {
         else {
             return Some("it has ended".to_owned());
         };
-        let failure = run_health_check(hosted, &mut self.ledger, attempt);
+        let failure = hosted.check_health();
         if failure.is_none() {
             self.process_rules.passed(attempt);
         }

@@ -70,7 +70,9 @@ impl Keeper {
         if context.now() < self.rests_until {
             return Next::Wait(self.rests_until);
         }
-        self.rests_until = context.later(20, 160);
+        // During a long rest, nothing but their own timers and the reports of others prompts the masters.
+        let longest_ms = if self.is_set_up && context.one_in(50) { 3_000 } else { 160 };
+        self.rests_until = context.later(20, longest_ms);
 
         let Some(collection) = context.world.collection else {
             let Ask::CreateCollection(create) = Rows::create(COLLECTION) else {

@@ -128,7 +128,7 @@ impl Member {
         let name = format!("c{}", context.client);
         Next::v2(message!(v2::JoinRequest {
             role: role.into(),
-            address: format!("{name}:1"),
+            address: format!("host-{}:{}", context.client / 2, context.client),
             name: name,
             ttl_ms: LEASE_MS,
             memory_bytes: memory_bytes,

@@ -104,7 +104,7 @@ impl QueryNode {
         }
 
         for assignment in answer.load {
-            let slowest_ms = if context.one_in(3) { 900 } else { 50 };
+            let slowest_ms = *context.any_of(&[50, 50, 50, 50, 900, 900, 2_500]).unwrap_or(&0);
             let due = context.later(0, slowest_ms);
             self.loading.entry(assignment.copy.unwrap_or_default().segment).or_insert((assignment, due));
         }

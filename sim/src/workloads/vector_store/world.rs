@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) const COLLECTION: &str = "store";
 pub(super) const TENANT: &str = "acme";
-pub(super) const CHANNELS: u32 = 3;
+pub(super) const CHANNELS: u32 = 4;
 
 /// Rows that a proxy has written at once into one segment. Its number among all batches names it.
 #[derive(Clone, Copy, Debug)]

@@ -127,7 +127,15 @@ pub(crate) fn priorities(draft: &mut Draft) {
 
     draft.add_spares(0);
     draft.steady_writes(1, 150);
-    if draft.percent(75) {
+    if draft.percent(25) {
+        for at_ms in draft.times(1_000, 8_000) {
+            let (master, what) = (draft.master(), draft.pick(&[Prefer, Avoid]));
+            draft.change_members(OPERATOR, at_ms, &[(what, master)]);
+            draft.change_members(OPERATOR, at_ms + draft.range(100, 9_000), &[(Neither, master)]);
+        }
+        return;
+    }
+    if draft.percent(70) {
         draft.transfer(READY_MS - 200, 0);
         draft.change_members(OPERATOR, READY_MS, &[(Prefer, 1)]);
         return draft.throughout(lost(Message::Other, &draft.masters_except(&[1]), &[1]));

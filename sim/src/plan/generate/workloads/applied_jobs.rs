@@ -23,6 +23,7 @@ const APPLYING: [Step; 8] = [Service, Listening, System, Batch, Limited, Schedul
 
 /// Executors with labels and resources, and the projects, the type and the secret that jobs name.
 pub(super) fn prepare(draft: &mut Draft, executors: u8) {
+    draft.take_breaks(50);
     draft.add_executors(executors);
     draft.plan.executors.slots = draft.plan.executors.slots.max(3);
     if core::mem::replace(&mut draft.plan.executors.offers, true) {
@@ -43,9 +44,16 @@ pub(super) fn steps(draft: &mut Draft, mix: &[Step], gap_ms: u64) {
     let client = draft.client();
     let mut step = mix[0];
     let mut luck = draft.luck();
+    let unusual_percent = draft.pick(&[0, 30, 30, 70]);
 
     for at_ms in draft.paced(gap_ms) {
-        draft.ask(client, at_ms, Operation::Declare { step, luck });
+        if draft.percent(unusual_percent) {
+            let edit =
+                if APPLYING.contains(&step) && draft.percent(70) { Edit::Invent(step) } else { Edit::Vary };
+            draft.act(at_ms, 0, ActionKind::EditJob { client, edit, luck });
+        } else {
+            draft.ask(client, at_ms, Operation::Declare { step, luck });
+        }
         (step, luck) = if draft.percent(25) { (step, luck ^ 1) } else { (draft.pick(mix), draft.luck()) };
     }
 }
@@ -54,7 +62,7 @@ pub(super) fn steps(draft: &mut Draft, mix: &[Step], gap_ms: u64) {
 /// at which their ids are free.
 fn clear_away(draft: &mut Draft, ids: &[&str], gap_ms: u64) -> Vec<u64> {
     let client = draft.client();
-    let times = draft.times(gap_ms, 2 * gap_ms);
+    let times = draft.without_breaks(draft.times(gap_ms, 2 * gap_ms));
 
     for &at_ms in &times {
         for &id in ids {
@@ -149,7 +157,7 @@ pub(crate) fn schedules(draft: &mut Draft) {
     prepare(draft, 3);
     steps(draft, &[Schedule, Schedule, Schedule, Control], 800);
 
-    for at_ms in if draft.percent(70) { draft.times(3_000, 5_000) } else { Vec::new() } {
+    for at_ms in if draft.percent(55) { draft.times(3_000, 5_000) } else { Vec::new() } {
         let for_ms = draft.range(1_200, 2_800);
         let by_ms = draft.pick(&[1_500, -1_500, 60_000, FAR_MS, FAR_MS, -FAR_MS]);
 

@@ -1,7 +1,9 @@
 //! Plays short histories against the real state machine. Each test tells one history twice: as a correct
 //! cluster would produce it, and with a deviation that the models must notice.
 
-use crate::{Exit, Models, Observation, ProcessEvent, Promise, Scope, Settings, Verdicts};
+mod segments;
+
+use crate::{Exit, KnownFault, Models, Observation, ProcessEvent, Promise, Scope, Settings, Verdicts};
 use core::time::Duration;
 use quorate_core::{
     command::{LogCommand, LogProposal, RequestId},
@@ -52,7 +54,12 @@ fn job() -> JobId {
 
 impl Cluster {
     fn new() -> Self {
+        Self::including(&[])
+    }
+
+    fn including(faults: &[KnownFault]) -> Self {
         let settings = Settings {
+            included: faults.to_vec(),
             masters: 3,
             master_heartbeat: Duration::from_millis(10),
             election_timeout: Duration::from_millis(100),
@@ -335,7 +342,7 @@ fn a_backoff_is_measured_in_true_time() {
 
 #[test]
 fn a_cancellation_is_forced_at_its_timeout_in_true_time() {
-    for (promise, wrong_ms) in [(Promise::OutcomeJustified, 500), (Promise::OutcomePrompt, 2_000)] {
+    for (promise, wrong_ms) in [(Promise::CancelWaits, 500), (Promise::OutcomePrompt, 2_000)] {
         notices(promise, |cluster, deviates| {
             cluster.cancel(1_000);
             cluster.process(ProcessEvent::Terminated);

@@ -1,0 +1,76 @@
+//! A drain moves the tasks of a healthy service without waiting for its deadline.
+
+use super::{Job, Jobs};
+use crate::{
+    failover::Failover,
+    judge::{Judge, Promise},
+};
+use core::time::Duration;
+use quorate_core::{
+    level::V2_LEVEL,
+    types::{ExecutorId, JobId, Time},
+};
+use quorate_proto::{
+    v1::{ExecutorDrain, TaskState},
+    v2::RolloutKind,
+};
+
+fn emptied_since(fleet: &Failover, executor: ExecutorId) -> Option<Time> {
+    let drain = fleet.registration(executor)?.drain?;
+    (drain.mode != ExecutorDrain::Closed).then_some(drain.latest)
+}
+
+impl Job {
+    /// When the last drain began that a task of this service has to follow.
+    pub(super) fn drained_since(&self, fleet: &Failover) -> Option<Time> {
+        let file = &self.status.file;
+        if !(file.is_service && file.is_applied && self.should_run()) || file.is_system {
+            return None;
+        }
+        self.tasks.values().filter_map(|task| emptied_since(fleet, task.status.executor)).max()
+    }
+}
+
+impl Jobs {
+    pub(super) fn check_drain_deadlines(&self, judge: &mut Judge<'_>, fleet: &Failover) {
+        for (id, job) in &self.jobs {
+            let Some(drained_since) = job.drained_since(fleet).filter(|_| self.is_next(fleet, id, job))
+            else {
+                continue;
+            };
+            let file = &job.status.file;
+
+            // A surge task is created whether or not there is capacity for it.
+            let ready_since = if file.starts_first {
+                (job.tasks.len() == file.tasks as usize).then_some(Time(0))
+            } else {
+                job.vacancy.map(|(executor, since)| since.max(fleet.calm_of(judge, executor)))
+            };
+            let Some(ready_since) = ready_since else { continue };
+
+            let executors = job.tasks.values().map(|task| fleet.calm_of(judge, task.status.executor));
+            let calm = executors.fold(ready_since, Time::max);
+            let since = drained_since.max(job.progressed_at).max(job.reconfigured_at);
+            let due = (since, Duration::from_millis(file.update.healthy_for_ms));
+            judge.check_deadline(Promise::DrainKind, calm, due, || {
+                format!("job {id} is healthy, and none of its tasks leaves a drained executor")
+            });
+        }
+    }
+
+    /// Whether a service is whole, and has to wait for no job with a lower `drain_order`.
+    fn is_next(&self, fleet: &Failover, id: &JobId, job: &Job) -> bool {
+        let is_whole =
+            job.tasks.values().all(|task| task.status.state == TaskState::Online && !task.status.is_stopping)
+                && self.listed_attempts(id).all(|(_, attempt)| attempt.is_serving());
+
+        let mut others =
+            self.open.iter().filter(|it| emptied_since(fleet, self.attempts[it].executor).is_some());
+        let comes_first = |other: &Job| other.status.file.drain_order < job.status.file.drain_order;
+
+        is_whole
+            && job.level >= V2_LEVEL
+            && job.status.rollout == RolloutKind::Unspecified
+            && !others.any(|other| self.jobs.get(&other.task.job).is_some_and(comes_first))
+    }
+}

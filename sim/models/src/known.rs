@@ -1,0 +1,55 @@
+//! Faults that the product is known to have. The models detect them, but report one only if a run includes it by name.
+//!
+//! When a fault is fixed, delete it here, and turn its `check_known` into a `check`.
+
+use crate::judge::Promise;
+
+/// A way in which the product breaks a promise that users expect. `docs/internals/models.md` describes each one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[allow(missing_docs, reason = "the table below has the name and the promise of each")]
+#[non_exhaustive]
+pub enum KnownFault {
+    FinishedTaskRunsAgain,
+    OnlyCopyKilledOnReturn,
+    OutageDeletesPersistedFiles,
+    ShutdownIgnoresStartFirst,
+    ChangeIgnoresAfter,
+    LoadingCountsAsLoaded,
+    SecondCopiesCrowdOutFirst,
+    ReplicasOnOneMachine,
+    NodeThatCannotLoad,
+    TenantsGetTheSameNodes,
+    ReportBeyondCapacity,
+}
+
+impl KnownFault {
+    /// Each fault with its name, and the promise that it breaks.
+    const TABLE: &[(Self, &str, Promise)] = &[
+        (Self::FinishedTaskRunsAgain, "finished-task-runs-again", Promise::ResultTrue),
+        (Self::OnlyCopyKilledOnReturn, "only-copy-killed-on-return", Promise::StopJustified),
+        (Self::OutageDeletesPersistedFiles, "outage-deletes-persisted-files", Promise::ResourceKept),
+        (Self::ShutdownIgnoresStartFirst, "shutdown-ignores-start-first", Promise::StopJustified),
+        (Self::ChangeIgnoresAfter, "change-ignores-after", Promise::AfterKept),
+        (Self::LoadingCountsAsLoaded, "loading-counts-as-loaded", Promise::SummaryTrue),
+        (Self::SecondCopiesCrowdOutFirst, "second-copies-crowd-out-first", Promise::ReplicaPlaced),
+        (Self::ReplicasOnOneMachine, "replicas-on-one-machine", Promise::ReplicaPlaced),
+        (Self::NodeThatCannotLoad, "node-that-cannot-load", Promise::ReplicaPlaced),
+        (Self::TenantsGetTheSameNodes, "tenants-get-the-same-nodes", Promise::ReplicaPlaced),
+        (Self::ReportBeyondCapacity, "report-beyond-capacity", Promise::SegmentFull),
+    ];
+
+    /// All known faults.
+    pub fn all() -> impl Iterator<Item = Self> {
+        Self::TABLE.iter().map(|(fault, ..)| *fault)
+    }
+
+    /// The name by which a run includes the fault.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        Self::TABLE[self as usize].1
+    }
+
+    pub(crate) const fn promise(self) -> Promise {
+        Self::TABLE[self as usize].2
+    }
+}

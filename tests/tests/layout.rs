@@ -243,8 +243,11 @@ fn the_core_touches_no_clock_thread_file_or_hashed_map() {
 
 #[test]
 fn the_models_see_the_replicated_state_only_through_its_status() {
-    let is_edge =
-        |path: &PathBuf| ["lib.rs", "status.rs", "tests.rs"].iter().any(|name| path.ends_with(name));
+    let is_edge = |path: &PathBuf| {
+        path.ancestors()
+            .take(2)
+            .any(|it| ["lib.rs", "status.rs", "tests"].iter().any(|name| it.ends_with(name)))
+    };
     let models =
         Vec::from_iter(sources(&root().join("sim/models/src")).into_iter().filter(|it| !is_edge(it)));
     assert!(models.len() > 4, "the models are not found");

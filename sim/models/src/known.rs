@@ -45,7 +45,7 @@ impl KnownFault {
 
     /// The name by which a run includes the fault.
     #[must_use]
-    pub const fn name(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         Self::TABLE[self as usize].1
     }
 

@@ -2,7 +2,6 @@
 
 pub mod gate;
 pub(crate) mod journal;
-pub(crate) mod known;
 pub mod planted;
 pub mod statistics;
 pub mod table;

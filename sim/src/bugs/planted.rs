@@ -91,6 +91,13 @@ pub fn current_key() -> Option<&'static str> {
     current().map(Bug::key)
 }
 
+/// The arguments with which another command has the same planted bug, and includes the same faults.
+pub(crate) fn bug_arguments() -> String {
+    let faults =
+        crate::common::known_faults::included().iter().map(|fault| format!(" --include {}", fault.name()));
+    current_key().map(|bug| format!(" --bug {bug}")).into_iter().chain(faults).collect()
+}
+
 /// The part of the product that a bug is in: the first word of its name.
 #[must_use]
 pub fn layer(bug: Bug) -> &'static str {

@@ -23,11 +23,8 @@ mod swarm;
 mod tape;
 
 use crate::{
-    bugs::{
-        known,
-        planted::{self, Bug},
-    },
-    common::arguments::seconds,
+    bugs::planted::{self, Bug},
+    common::{arguments::seconds, known_faults},
     oracle::Rule,
     plan::{Limits, RunPlan, feature_names},
     record::outcome::RunOutcome,
@@ -269,14 +266,14 @@ pub(crate) struct BugArgs {
     #[arg(long, value_name = "BUG", value_parser = planted::named)]
     bug: Option<Bug>,
     /// Also report this known fault of the product, which runs otherwise exclude. May be repeated.
-    #[arg(long, value_name = "FAULT", value_parser = known::named)]
+    #[arg(long, value_name = "FAULT", value_parser = known_faults::named)]
     include: Vec<KnownFault>,
 }
 
 impl BugArgs {
     /// Plants the bug for the runs of this thread.
     pub(crate) fn plant(&self) {
-        known::include(&self.include);
+        known_faults::include(&self.include);
         if self.bug.is_some() {
             planted::plant(self.bug);
         }

@@ -2,7 +2,7 @@
 
 use super::{BugArgs, ExitStatus, LimitArgs, level::LevelArg, lines, print_failure, report::Format};
 use crate::{
-    bugs::known::bug_arguments,
+    bugs::planted::bug_arguments,
     common::panics::keep_panics,
     machines::tapes::Tapes,
     plan::RunPlan,

@@ -2,7 +2,7 @@
 
 use super::{LimitArgs, lines::failing};
 use crate::{
-    bugs::known::bug_arguments,
+    bugs::planted::bug_arguments,
     oracle::Invariant,
     plan::{feature_names, unmet_pairs},
     runner::{

@@ -11,6 +11,7 @@ pub(crate) mod endpoint;
 pub(crate) mod etcd_keys;
 pub(crate) mod event;
 pub(crate) mod fixtures;
+pub(crate) mod known_faults;
 pub(crate) mod panics;
 pub mod queue;
 pub mod random;

@@ -3,8 +3,7 @@
 
 use super::{Invariant, Ledger, Reference};
 use crate::{
-    bugs::known,
-    common::time::MILLISECOND,
+    common::{known_faults, time::MILLISECOND},
     plan::{
         Action, ActionKind, FaultKind,
         MemberAction::{Avoid, Neither, Prefer},
@@ -129,7 +128,7 @@ fn settings(plan: &Plan, executors: Executors) -> Settings {
     settings.concurrent_starts = piece(HEARTBEAT_SPECIFICATIONS);
     settings.kept_jobs = several_pieces(JOBS_KEPT);
     settings.hears_participants = executors.sees_requests;
-    settings.included = known::included().to_vec();
+    settings.included = known_faults::included().to_vec();
     settings
 }
 

@@ -4,7 +4,7 @@
 mod log;
 
 use crate::{
-    bugs::known::bug_arguments,
+    bugs::planted::bug_arguments,
     oracle::{InvariantViolation, Violation},
     plan::{Plan, RunPlan},
     reports::{explanation::explain, timeline},

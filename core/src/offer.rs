@@ -14,7 +14,8 @@ pub const UNENFORCED: &str = "quorate/unenforced";
 pub const STORE: &str = "quorate/store";
 /// The label with the range of user ids that an executor gives its tasks; absent if they run as the executor's own user.
 pub const TASK_USERS: &str = "quorate/task-users";
-/// An executor with this label waits for a job's `stop_delay`. Others would ignore it, and get no such tasks.
+/// An executor with this label waits for a job's `stop_delay`. Others would ignore it, and get no such tasks. The label also
+/// shows that the executor reads the extension of a specification.
 pub const DELAYS_STOPS: &str = "quorate/delays-stops";
 /// The label that names the engine with which an executor runs containers. Without it, it gets no job with an image.
 pub const CONTAINERS: &str = "quorate/containers";

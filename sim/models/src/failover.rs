@@ -24,7 +24,7 @@ pub(crate) struct Registration {
     pub(crate) machine: Option<u8>,
     pub(crate) capacity: Vec<(String, u64)>,
     pub(crate) runs_applied_jobs: bool,
-    /// Older executors know neither `stop_delay` nor system tasks.
+    /// Only an executor that supports `stop_delay` is told which of its tasks are system tasks.
     pub(crate) delays_stops: bool,
     pub(crate) drain: Option<Drain>,
     /// The masters reject the executor's heartbeats, so it kills its tasks.

@@ -60,7 +60,8 @@ impl JobFile {
 
         let resources = placement.resources.iter().map(|it| (it.name.clone(), it.amount));
         let slots = (offer::SLOTS.to_owned(), specification.slots_per_task.into());
-        let patient = options.schedule.as_ref().filter(|it| !(1..1_000).contains(&it.skip_after_ms));
+        let tolerant_schedule =
+            options.schedule.as_ref().filter(|it| !(1..1_000).contains(&it.skip_after_ms));
         let disconnect = tail.and_then(|tail| tail.disconnect);
 
         Self {
@@ -72,7 +73,7 @@ impl JobFile {
             history: options.schedule.as_ref().map_or(0, |schedule| schedule.history),
             drain_order: placement.drain_order,
             tasks: specification.own_tasks(),
-            period: patient.and_then(|schedule| period(&schedule.cron)),
+            period: tolerant_schedule.and_then(|schedule| period(&schedule.cron)),
             needs: resources.chain([slots]).collect(),
             project: placement.project.clone(),
             priority: placement.priority,

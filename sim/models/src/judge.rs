@@ -1,4 +1,6 @@
-//! The promises, and the arithmetic of time that all models share.
+//! Records verdicts, and has the arithmetic of time that all models share.
+
+pub(crate) use crate::promise::Promise;
 
 use crate::{calm::Calm, known::KnownFault, observation::Settings};
 use core::time::Duration;
@@ -6,62 +8,6 @@ use quorate_core::types::Time;
 
 /// Masters and executors round their times to milliseconds.
 const ROUNDING: Duration = Duration::from_millis(2);
-
-/// Something that the manual promises. `docs/internals/invariants.md` describes each one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[allow(missing_docs, reason = "the simulator has an invariant of the same name for each")]
-#[non_exhaustive]
-pub enum Promise {
-    // Elections.
-    LeaderKept,
-    LeaderElected,
-
-    // Failover.
-    LeaseRenewed,
-    ExpiryJustified,
-    ExpiryPrompt,
-
-    // Jobs.
-    StopJustified,
-    StopPrompt,
-    GraceKept,
-    Healthy,
-    ResultTrue,
-    StatusPrompt,
-    MoveJustified,
-    StartPrompt,
-    Tries,
-    Backoff,
-    OutcomeJustified,
-    OutcomePrompt,
-    TimeLimited,
-    RollbackJustified,
-    RolloutPrompt,
-    AfterKept,
-    CancelWaits,
-    DeleteTerminal,
-    PlaceKept,
-    Published,
-    RunOnce,
-    DrainKind,
-    VersionJustified,
-    ResourceKept,
-
-    // Segments.
-    SealJustified,
-    SegmentFull,
-    SegmentClosed,
-    ReplicaKept,
-    ReplicaPlaced,
-    ChannelKept,
-    ChannelOwned,
-
-    // The API.
-    RequestEffective,
-    RejectionJustified,
-    SummaryTrue,
-    ExplanationTrue,
-}
 
 /// Receives the result of each check.
 pub trait Verdicts {

@@ -2,7 +2,7 @@
 //!
 //! When a fault is fixed, delete it here, and turn its `check_known` into a `check`.
 
-use crate::judge::Promise;
+use crate::promise::Promise;
 
 /// A way in which the product breaks a promise that users expect. `docs/internals/models.md` describes each one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

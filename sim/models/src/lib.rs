@@ -21,14 +21,16 @@ mod jobs;
 mod judge;
 mod known;
 mod observation;
+mod promise;
 mod segments;
 mod status;
 #[cfg(test)]
 mod tests;
 
-pub use judge::{Promise, Verdicts};
+pub use judge::Verdicts;
 pub use known::KnownFault;
 pub use observation::{Exit, Observation, ProcessEvent, Scope, Settings};
+pub use promise::Promise;
 
 use api::Api;
 use calm::Calm;

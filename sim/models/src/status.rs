@@ -100,6 +100,7 @@ pub(crate) struct ExecutorStatus<'a> {
     pub(crate) name: &'a str,
     /// Its slots and its resources.
     pub(crate) capacity: Vec<(String, u64)>,
+    /// Whether it takes the jobs of `job apply` that have no project.
     pub(crate) runs_applied_jobs: bool,
     pub(crate) delays_stops: bool,
     pub(crate) is_set_aside: bool,
@@ -288,7 +289,8 @@ impl<'a> ExecutorStatus<'a> {
         Some(Self {
             name: &executor.name,
             capacity: amounts.map(|(name, amount)| (name.to_owned(), amount)).collect(),
-            runs_applied_jobs: executor.label(offer::OPTIONS).is_some(),
+            runs_applied_jobs: executor.label(offer::OPTIONS).is_some()
+                && offer::projects(&executor.labels).next().is_none(),
             delays_stops: executor.label(offer::DELAYS_STOPS).is_some(),
             is_set_aside: executor.aside_until_ms != 0,
             drain,

@@ -74,7 +74,7 @@ pub(crate) struct RunArgs {
     #[arg(long, value_name = "FILE")]
     pub(super) junit: Option<PathBuf>,
     /// Also append the results to this file as JSON lines, for the `results` command.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, conflicts_with = "include", value_name = "FILE")]
     pub(super) keep: Option<PathBuf>,
     /// The commit id to record with the results [default: the checked-out commit].
     #[arg(long, value_name = "ID", requires = "keep", value_parser = parse_commit)]

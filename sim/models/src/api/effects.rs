@@ -128,7 +128,10 @@ fn of_query_nodes(state: &State, request: &RequestV2) -> Option<bool> {
             let place = records(state, "places/").find(|it: &v2::Place| it.segment == key.segment)?;
             let copy = place.copies.iter().find(|copy| is_reported(copy, key))?;
             copy.state() != v2::CopyState::Loading
-                && (copy.state() != v2::CopyState::Loaded || bytes == 0 || place.memory_bytes == bytes)
+                && (place.copies.len() > 1
+                    || copy.state() != v2::CopyState::Loaded
+                    || bytes == 0
+                    || place.memory_bytes == bytes)
         }
         RequestV2::Release(it) => replicas(&it.collection)? == 0,
         RequestV2::DrainQueryNode(request) => records(state, "query-nodes/")

@@ -55,7 +55,7 @@ fn wrong_count(status: &pb::JobStatus) -> Option<String> {
         .then(|| format!("{:?} should be {counted:?}", status.counts))
 }
 
-/// A pending task has a reason to wait, and the first reason that applies.
+/// A pending task has a reason to wait, and it is the first reason that applies.
 fn wrong_reason(
     state: &State,
     job: &pb::Job,

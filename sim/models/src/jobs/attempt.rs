@@ -28,6 +28,8 @@ pub(super) struct Attempt {
     pub(super) is_listed: bool,
     /// Whether there has been a cause to stop the attempt.
     pub(super) may_stop: bool,
+    /// For a system task: whether a drain has had a cause to stop it.
+    pub(super) may_be_drained: bool,
     /// Since when there has been a cause that leaves the cluster no choice.
     pub(super) must_stop_since: Option<Time>,
     /// Whether there has been a cause to skip the grace period.
@@ -68,6 +70,7 @@ impl Attempt {
             online_at: None,
             is_listed: true,
             may_stop: false,
+            may_be_drained: false,
             must_stop_since: None,
             may_kill: false,
             was_lost: false,

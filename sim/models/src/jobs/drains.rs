@@ -34,7 +34,7 @@ impl Job {
 impl Jobs {
     pub(super) fn check_drain_deadlines(&self, judge: &mut Judge<'_>, fleet: &Failover) {
         for (id, job) in &self.jobs {
-            let Some(drained_since) = job.drained_since(fleet).filter(|_| self.is_next(fleet, id, job))
+            let Some(drained_since) = job.drained_since(fleet).filter(|_| self.may_move_now(fleet, id, job))
             else {
                 continue;
             };
@@ -58,9 +58,9 @@ impl Jobs {
         }
     }
 
-    /// Whether a service is whole, and has to wait for no job with a lower `drain_order`.
-    fn is_next(&self, fleet: &Failover, id: &JobId, job: &Job) -> bool {
-        let is_whole =
+    /// Whether all tasks of a service serve, and it has to wait for no job with a lower `drain_order`.
+    fn may_move_now(&self, fleet: &Failover, id: &JobId, job: &Job) -> bool {
+        let all_serve =
             job.tasks.values().all(|task| task.status.state == TaskState::Online && !task.status.is_stopping)
                 && self.listed_attempts(id).all(|(_, attempt)| attempt.is_serving());
 
@@ -68,7 +68,7 @@ impl Jobs {
             self.open.iter().filter(|it| emptied_since(fleet, self.attempts[it].executor).is_some());
         let comes_first = |other: &Job| other.status.file.drain_order < job.status.file.drain_order;
 
-        is_whole
+        all_serve
             && job.level >= V2_LEVEL
             && job.status.rollout == RolloutKind::Unspecified
             && !others.any(|other| self.jobs.get(&other.task.job).is_some_and(comes_first))

@@ -211,6 +211,7 @@ impl Jobs {
             ProcessEvent::Terminated | ProcessEvent::Killed => {
                 stops::check_signal(judge, fleet, id, attempt, event);
                 self.check_last_copy(judge, fleet, id, event);
+                self.note_drained_system_tasks(judge, fleet);
                 self.check_system_task(judge, fleet, id, event);
             }
             ProcessEvent::CheckPassed | ProcessEvent::CheckFailed => {

@@ -259,7 +259,8 @@ pub(super) fn check_online(judge: &mut Judge<'_>, id: &AttemptId, attempt: &mut 
     }
     attempt.online_at = Some(judge.now);
 
-    judge.check(Promise::ResultTrue, attempt.ready_at().is_some() || attempt.was_relaunched, || {
+    let promise = if attempt.file.health.is_some() { Promise::Healthy } else { Promise::ResultTrue };
+    judge.check(promise, attempt.ready_at().is_some() || attempt.was_relaunched, || {
         format!("{id} is listed as online, but it has not started or has passed no health check")
     });
 }

@@ -22,6 +22,7 @@ impl Jobs {
     /// Remembers the causes that the new status gives, because a signal may arrive when they no longer hold.
     pub(crate) fn note_stop_causes(&mut self, judge: &Judge<'_>, fleet: &Failover) {
         let preemptors = self.possible_preemptors();
+        self.note_drained_system_tasks(judge, fleet);
 
         for id in &self.open {
             let attempt = self.attempts.get_mut(id).expect("every open attempt is known");
@@ -83,6 +84,24 @@ impl Jobs {
         }
     }
 
+    /// A drain may be lifted between the order to stop and the signal.
+    pub(super) fn note_drained_system_tasks(&mut self, judge: &Judge<'_>, fleet: &Failover) {
+        for id in &self.open {
+            let Attempt { executor, ref file, .. } = self.attempts[id];
+            let Some(drain) = fleet.registration(executor).and_then(|it| it.drain).filter(|_| file.is_system)
+            else {
+                continue;
+            };
+
+            let mut others = self.open.iter().map(|id| &self.attempts[id]);
+            let is_last = !others.any(|it| it.executor == executor && it.is_listed && !it.file.is_system);
+            let is_over =
+                drain.deadline.is_none_or(|deadline| judge.may_have_elapsed(drain.earliest, deadline));
+            self.attempts.get_mut(id).expect("every open attempt is known").may_be_drained |=
+                is_last || is_over;
+        }
+    }
+
     /// System tasks stop last, both during a drain and when their executor shuts down.
     pub(super) fn check_system_task(
         &self,
@@ -93,16 +112,12 @@ impl Jobs {
     ) {
         let attempt = &self.attempts[id];
         let Some(job) = self.jobs.get(&id.task.job).filter(|job| job.status.file.is_system) else { return };
-        let registration = fleet.registration(attempt.executor);
-        let drain = registration.and_then(|it| it.drain);
         let may_be_early = !job.should_run()
-            || registration.is_none_or(|it| !it.delays_stops)
+            || fleet.registration(attempt.executor).is_none_or(|it| !it.delays_stops)
             || job.reconfigured_at >= attempt.assigned_at
             || job.status.rollout != RolloutKind::Unspecified
             || self.has_preemption
-            || drain.is_some_and(|it| {
-                it.deadline.is_none_or(|deadline| judge.may_have_elapsed(it.earliest, deadline))
-            });
+            || attempt.may_be_drained;
         if signal != ProcessEvent::Terminated || !attempt.is_serving() || may_be_early {
             return;
         }
@@ -258,7 +273,9 @@ pub(super) fn check_deadlines(judge: &mut Judge<'_>, fleet: &Failover, id: &Atte
         ("has reached the deadline of a drain", drain.and_then(|it| Some((it.latest, it.deadline?)))),
     ];
     for (cause, (since, allowed)) in causes.into_iter().filter_map(|(cause, due)| Some((cause, due?))) {
-        judge.check_deadline(Promise::StopPrompt, calm, (since, allowed + file.stop_delay), || {
+        let promise =
+            if process.unhealthy_since == Some(since) { Promise::Healthy } else { Promise::StopPrompt };
+        judge.check_deadline(promise, calm, (since, allowed + file.stop_delay), || {
             format!("{id} {cause}, and has not received SIGTERM")
         });
     }

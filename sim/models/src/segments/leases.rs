@@ -2,7 +2,10 @@
 
 use crate::judge::{Judge, Promise};
 use core::time::Duration;
-use quorate_core::types::{ParticipantId, Time};
+use quorate_core::{
+    limits::PARTICIPANT_GRACE_SHARE,
+    types::{ParticipantId, Time},
+};
 use std::collections::BTreeMap;
 
 /// For each listed participant, when a master last heard of it, and the duration of its lease.
@@ -26,7 +29,7 @@ impl Leases {
             judge.check_deadline(
                 Promise::ExpiryPrompt,
                 judge.calm.of_masters(),
-                (heard_at, lease * 5 / 4),
+                (heard_at, lease + lease / PARTICIPANT_GRACE_SHARE as u32),
                 || format!("participant {id} sends no heartbeats, and is not removed"),
             );
         }

@@ -15,8 +15,10 @@ use quorate_proto::{
 const BALANCED_SHARE: f64 = 0.9;
 /// Covers the rounding of utilizations.
 const MARGIN: f64 = 0.02;
-/// With more segments on a node, the masters consider only its oldest and its newest ones for a move.
+/// The masters consider only so many segments of a node for a move, and only so many nodes. In a cluster with no more
+/// than that, they see every possible move.
 const COMPARED_SEGMENTS: usize = 16;
+const COMPARED_NODES: usize = 8;
 
 pub(super) fn serves(replica: &v2::Copy) -> bool {
     matches!(replica.state(), CopyState::Loaded | CopyState::Leaving)
@@ -118,7 +120,7 @@ impl Catalog {
                     / to.memory_bytes as f64;
                 judge.check(Promise::ReplicaKept, filled < utilization, || {
                     format!(
-                        "segment {} moves to query node {}, which makes nothing more even",
+                        "segment {} moves to query node {}, which does not improve the balance",
                         after.segment, to.participant
                     )
                 });
@@ -148,7 +150,10 @@ impl Catalog {
             place.copies.len() == place.replicas as usize
                 && place.copies.iter().all(|it| it.state() == CopyState::Loaded)
         };
-        if self.replicas.len() > COMPARED_SEGMENTS || !self.replicas.values().all(is_settled) {
+        if self.replicas.len() > COMPARED_SEGMENTS
+            || self.query_nodes.len() > COMPARED_NODES
+            || !self.replicas.values().all(is_settled)
+        {
             return None;
         }
 

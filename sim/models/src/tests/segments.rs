@@ -1,4 +1,4 @@
-//! The known faults of segment assignment that need processes which the simulator does not have.
+//! The known faults of segment assignment that seeds reach rarely or never.
 
 use super::{Cluster, Reply};
 use crate::KnownFault;

@@ -329,7 +329,7 @@ invariants! {
     StatusPrompt = "M3 the status of a task follows its process in time",
     MoveJustified = "M3 a task leaves a healthy executor only for a cause",
     StartPrompt = "M3 a task that can start is started in time",
-    OutcomeJustified = "M3 a job ends or is deleted only for a cause",
+    OutcomeJustified = "M3 a job ends only for a cause",
     OutcomePrompt = "M3 a job ends and is deleted in time",
     RollbackJustified = "M3 an update fails or succeeds only for a cause",
     RolloutPrompt = "M3 an update makes progress or fails in time",

@@ -100,7 +100,7 @@ impl Draft {
         }
     }
 
-    pub(super) fn without_breaks(&self, mut times: Vec<u64>) -> Vec<u64> {
+    pub(super) fn outside_breaks(&self, mut times: Vec<u64>) -> Vec<u64> {
         let (work_ms, rest_ms) = self.breaks_ms;
         times.retain(|at_ms| (at_ms - READY_MS) % (work_ms + rest_ms) < work_ms);
         times
@@ -216,7 +216,7 @@ impl Draft {
 
     /// Times that are about `gap_ms` apart, multiplied by the pace that the feature has in this seed.
     pub(super) fn paced(&self, gap_ms: u64) -> Vec<u64> {
-        self.without_breaks(self.times(1, gap_ms * self.pace / 50))
+        self.outside_breaks(self.times(1, gap_ms * self.pace / 50))
     }
 
     pub(super) fn ask(&mut self, client: u8, at_ms: u64, operation: Operation) {

@@ -115,7 +115,7 @@ impl Tables {
 }
 
 /// Resolves the extension for an attempt with these ports, as far as possible into fields that every executor knows. What is left
-/// of it, the stop delay and the container, goes only to executors whose labels say that they know it.
+/// of it, the stop delay, the container and the mark of a system task, goes only to executors that are known to read it.
 fn resolve_extension(specification: &mut Specification, ports: &[pb::Port], reads_extension: bool) {
     if !specification.borrowed().is_extended() {
         return;

@@ -62,7 +62,7 @@ pub(super) fn steps(draft: &mut Draft, mix: &[Step], gap_ms: u64) {
 /// at which their ids are free.
 fn clear_away(draft: &mut Draft, ids: &[&str], gap_ms: u64) -> Vec<u64> {
     let client = draft.client();
-    let times = draft.without_breaks(draft.times(gap_ms, 2 * gap_ms));
+    let times = draft.outside_breaks(draft.times(gap_ms, 2 * gap_ms));
 
     for &at_ms in &times {
         for &id in ids {

@@ -197,7 +197,7 @@ fn the_command_refuses_to_ask_for_all_marks_and_lists_what_is_not_reached() {
 #[test]
 fn a_run_is_over_within_its_bound_or_gives_nothing() {
     let limits = Limits { duration_min_ms: 4_000, duration_max_ms: 4_000, faults: false };
-    let mut plan = generate(1, &limits);
+    let mut plan = generate(3, &limits);
     let whole = Level::Stack.run(&plan, true, None);
     assert_eq!((whole.violation.clone(), whole.events > 500), (None, true), "{} events", whole.events);
     let within = Level::Stack.run_within(&plan, whole.events).expect("it needs no more events than it has");

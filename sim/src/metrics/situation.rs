@@ -14,7 +14,6 @@ pub(crate) enum Situation {
     RemovedCannotBeTold,
     PreferredRoomFreedLater,
     ClaimEndsWithQuota,
-    SystemTaskStopsAsOrdinary,
     RemovedTellsRemoved,
     SnapshotSkipped,
     RemovedAsksLearner,
@@ -61,9 +60,6 @@ impl Situation {
                 "a leader compares hashes after a directory that told one was replaced"
             }
             Self::ClaimEndsWithQuota => "a task passes claimed room, and ends that claim by taking its quota",
-            Self::SystemTaskStopsAsOrdinary => {
-                "a shutdown stops a system task that was given as an ordinary one"
-            }
             Self::SpareRoomBesideClaim => "a task takes room that a reservation has left beside a claim",
             Self::RelayedAsLeader => "a leader passes on the answer of the leader before it",
             Self::VoteRightBehindMessage => "a restarted master takes part just after its leader's message",

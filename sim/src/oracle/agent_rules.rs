@@ -1,7 +1,7 @@
 //! Checks how an agent follows calls and desired sets, in whatever order they arrive.
 
 use super::{Invariant, Ledger};
-use crate::{common::fixtures::SYSTEM_JOBS, metrics::situation::Situation};
+use crate::common::fixtures::SYSTEM_JOBS;
 use pb::{AttemptPhase, executor_call::Body as Call, executor_call_reply::Body as Answer};
 use quorate_core::{
     agent::{Agent, AgentInput},
@@ -41,7 +41,7 @@ struct AgentView {
     named: BTreeMap<AttemptId, bool>,
     /// The highest index of an accepted call for each attempt.
     called: BTreeMap<AttemptId, Index>,
-    /// The attempts of system jobs that it was given as ordinary ones, as it is until the log has its program's level.
+    /// The attempts of system jobs that it was given as ordinary ones, because it has no label for extensions.
     unmarked: BTreeSet<AttemptId>,
     instruction: Option<Instruction>,
     /// Whether a call is for another registration.
@@ -228,10 +228,6 @@ impl AgentView {
     fn shuts_down(&self, ledger: &mut Ledger, machine: u8, held: &BTreeMap<AttemptId, AttemptPhase>) {
         let ending = || held.iter().filter(|(_, phase)| **phase == AttemptPhase::Stopping).map(|(id, _)| id);
         let has_unmarked = ending().any(|id| self.unmarked.contains(id));
-        if has_unmarked {
-            ledger.reach(Situation::SystemTaskStopsAsOrdinary);
-        }
-
         let has_others = has_unmarked || ending().any(|id| !is_system(id));
         for id in held.keys().filter(|id| !(has_others && is_system(id))) {
             stops(ledger, machine, id, held);

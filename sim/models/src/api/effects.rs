@@ -119,19 +119,18 @@ fn of_query_nodes(state: &State, request: &RequestV2) -> Option<bool> {
     Some(match request {
         RequestV2::Load(it) => replicas(&it.collection)? == it.replicas.max(1),
         RequestV2::ReportCopies(report) => {
-            let is_reported = |copy: &v2::Copy, key: v2::CopyKey| {
-                (copy.node, copy.epoch) == (report.participant, key.epoch)
-            };
-            let mut loaded = report.loaded.iter().filter_map(|it| Some((it.copy?, it.memory_bytes)));
-            // Reading all places for each segment would be slow.
-            let (key, bytes) = loaded.next_back()?;
+            // Reading all places for each of several segments would be slow.
+            let [loaded] = &report.loaded[..] else { return None };
+            let key = loaded.copy?;
             let place = records(state, "places/").find(|it: &v2::Place| it.segment == key.segment)?;
-            let copy = place.copies.iter().find(|copy| is_reported(copy, key))?;
+            let copy =
+                place.copies.iter().find(|it| (it.node, it.epoch) == (report.participant, key.epoch))?;
+
+            // A repeated report changes nothing.
+            let sets_size =
+                place.changed == state.index().0 && report.released.is_empty() && loaded.memory_bytes > 0;
             copy.state() != v2::CopyState::Loading
-                && (place.copies.len() > 1
-                    || copy.state() != v2::CopyState::Loaded
-                    || bytes == 0
-                    || place.memory_bytes == bytes)
+                && (!sets_size || place.memory_bytes == loaded.memory_bytes)
         }
         RequestV2::Release(it) => replicas(&it.collection)? == 0,
         RequestV2::DrainQueryNode(request) => records(state, "query-nodes/")

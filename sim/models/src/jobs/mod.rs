@@ -391,7 +391,7 @@ impl Jobs {
 
             attempt.release(judge, job);
             job.progressed_at = judge.now;
-            if attempt.may_have_failed() {
+            if attempt.may_have_failed() || attempt.may_have_timed_out(judge) {
                 job.failed_on.insert(attempt.executor);
             }
             if !attempt.is_open() {

@@ -154,8 +154,9 @@ fn has_capacity(registration: &Registration, occupants: &[&JobFile], file: &JobF
         |amounts: &[(String, u64)], name: &str| amounts.iter().find(|it| it.0 == name).map_or(0, |it| it.1);
 
     file.needs.iter().all(|(name, needed)| {
-        let used: u64 = occupants.iter().map(|other| amount(&other.needs, name)).sum();
-        *needed == 0 || used + needed <= amount(&registration.capacity, name)
+        let total =
+            occupants.iter().map(|other| amount(&other.needs, name)).fold(*needed, u64::saturating_add);
+        *needed == 0 || total <= amount(&registration.capacity, name)
     })
 }
 

@@ -116,7 +116,7 @@ impl Catalog {
             let utilization = self.live_node(old.node).map_or(0.0, |node| self.utilization(node));
             let added = after.copies.iter().filter(|new| before.copies.iter().all(|it| it.node != new.node));
             for to in added.filter_map(|new| self.live_node(new.node)) {
-                let filled = (self.used_bytes(to.participant, stays) + after.memory_bytes) as f64
+                let filled = self.used_bytes(to.participant, stays).saturating_add(after.memory_bytes) as f64
                     / to.memory_bytes as f64;
                 judge.check(Promise::ReplicaKept, filled < utilization, || {
                     format!(

@@ -60,7 +60,7 @@ impl RunPlan {
 
         for feature in &swarm.features {
             draft.begin(feature.name, feature.own_clients);
-            draft.take_breaks(if feature.group == Group::Workload { 25 } else { 0 });
+            draft.take_breaks(if limits.faults && feature.group == Group::Workload { 25 } else { 0 });
             (feature.add)(&mut draft);
         }
 

@@ -140,7 +140,7 @@ pub(super) const FEATURES: &[Feature] = &[
     failover("snapshot-transfers",[ 60,  40], disks::snapshot_transfers).with(&["small-windows"]),
     failover("overtaken-loads",   [ 28,  10], disks::overtaken_loads),
     fault("split-writes",         [ 45,  20], disks::split_writes),
-    failover("rotten-log",        [130, 130], disks::rotten_log).avoids(MEMBERS),
+    failover("rotten-log",        [155, 130], disks::rotten_log).avoids(MEMBERS),
     fault("full-disks",           [ 10,  80], disks::full_disks),
     fault("space-alarms",         [ 45,  40], disks::space_alarms).has(EXECUTORS).owns(MEMBERS).with(&["etcd", "upgrades"]),
     failover("differing-states",  [ 45,  20], disks::differing_states),

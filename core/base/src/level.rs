@@ -112,6 +112,9 @@ pub const COMPLETE_SEARCH_LEVEL: u32 = 11;
 /// From this level on, leader changes never move timestamps further ahead of the clock.
 pub const STEADY_TIMESTAMPS_LEVEL: u32 = 11;
 
+/// From this level on, a machine is listed as lost only once, even if one of its registrations has no directory id.
+pub const LOST_ONCE_LEVEL: u32 = 11;
+
 /// The newest feature level that shipped programs know.
 pub const SHIPPED_LEVEL: u32 = 11;
 

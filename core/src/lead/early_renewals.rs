@@ -32,6 +32,8 @@ pub(crate) struct EarlyRenewals {
     promised: BTreeMap<i64, ClusterTime>,
     /// The leases whose renewal must still be proposed.
     unproposed: BTreeSet<i64>,
+    /// When the leases end whose grants are not applied yet, by the index of the grant.
+    granting: BTreeMap<Index, ClusterTime>,
     /// The time of the last expiry that this leader has tried to propose.
     pub(super) last_expiry: ClusterTime,
 }
@@ -101,6 +103,19 @@ impl EarlyRenewals {
             self.promised.remove(&id);
             self.unproposed.remove(&id);
         }
+    }
+
+    /// Notes that a lease which ends at `end` is granted by the entry at `index`.
+    pub(crate) fn grant_proposed(&mut self, state: &State, index: Index, end: ClusterTime) {
+        self.granting = self.granting.split_off(&state.index().next());
+        self.granting.insert(index, end);
+    }
+
+    /// Whether an expiry would end a lease before its holder has heard of the grant. Leases that are really overdue
+    /// wait for that only during the grace period.
+    pub(super) fn awaits_grant(&self, time: ClusterTime, state: &State) -> bool {
+        state.next_key_lease_end().is_some_and(|end| time < end.plus_ms(KEY_LEASE_GRACE_MS))
+            && self.granting.range(state.index().next()..).any(|(_, end)| *end < time)
     }
 
     /// Whether the log has every acknowledged renewal, so that an expiry may follow.

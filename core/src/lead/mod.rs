@@ -266,7 +266,9 @@ impl LeaderState {
         // The proposals below need no deadline of their own: a heartbeat later is soon enough.
         if state.write_level() >= KEYS_LEVEL {
             timers.poll(Purpose::ExpireKeys, || {
-                let is_due = self.early_renewals.are_proposed() && self.keys.is_expiry_due(time, state);
+                let is_due = self.early_renewals.are_proposed()
+                    && self.keys.is_expiry_due(time, state)
+                    && !self.early_renewals.awaits_grant(time, state);
                 if is_due {
                     self.early_renewals.last_expiry = time;
                 }

@@ -1,7 +1,11 @@
 //! Answers the keep-alives of key leases before they are committed. `lead/early_renewals.rs` says when that is safe.
 
 use super::Node;
-use crate::{command::LogCommand, limits::PENDING_READS, state::RecordId};
+use crate::{
+    command::LogCommand,
+    limits::{KEY_LEASE_TTL, PENDING_READS},
+    state::RecordId,
+};
 use core::{slice, time::Duration};
 use quorate_proto::{
     etcd::LeaseTimeToLiveResponse,
@@ -19,6 +23,13 @@ fn keep_alive(command: &LogCommand) -> Option<(&Call, &[i64])> {
         call @ Call::Renew(many) => Some((call, &many.ids)),
         _ => None,
     }
+}
+
+/// The TTL in milliseconds, if the command grants a lease.
+pub(super) fn granted_ms(command: &LogCommand) -> Option<u64> {
+    let LogCommand::Keys { request, .. } = command else { return None };
+    let Some(Call::Grant(grant)) = &request.call else { return None };
+    Some(grant.ttl.max(KEY_LEASE_TTL.0).unsigned_abs().saturating_mul(1_000))
 }
 
 impl Node {

@@ -125,6 +125,7 @@ impl Node {
     ) -> Self {
         let members: std::collections::BTreeSet<_> = config.members.keys().copied().collect();
         let histories = histories::Histories::new(&recovered);
+        let is_bootstrapped = !recovered.voters.is_empty();
         let own = (config.node, config.storage);
         let identity = Identity::new(own, members.clone(), config.joins, recovered.voters, config.level);
 
@@ -134,9 +135,12 @@ impl Node {
 
         let repeats = repeats::Repeats::new(recovered.hard_state.term);
 
-        // The node may have given a leader its lease promise just before it restarted.
+        // The node may have given a leader its lease promise just before it restarted. Even a directory without
+        // a term does not rule that out, because it may be an older copy.
         let had_a_leader = recovered.hard_state.term > Term(0);
-        let no_vote_until = if had_a_leader { now.time + config.timing.election_min } else { now.time };
+        let may_have_promised =
+            had_a_leader || (is_bootstrapped && config.timing.read_lease_drift_ppm.is_some());
+        let no_vote_until = if may_have_promised { now.time + config.timing.election_min } else { now.time };
         let held = recovered.entries.last().map_or(Index(0), |entry| entry.index);
         let start = RaftStart {
             id: config.node,

@@ -4,10 +4,11 @@ use super::{
     Node, Refused,
     callers::Caller,
     cold::Unproposed,
+    keep_alives,
     question::Question,
     refuse::{refusal, refused},
     ticket::Ticket,
-    ticks,
+    ticks, transfers,
     waiting::{Read, Requester, WaitsFor},
     wire::{Request, is_unrepeatable},
 };
@@ -85,10 +86,7 @@ impl Node {
                 let request = id.map(|id| Ticket::new(id, request));
                 self.change_if_allowed(requester, Unproposed { caller, request, command })
             }
-            (None, Query::TransferLeader(&ask)) => {
-                self.may_transfer(&caller, ask)?;
-                Ok(self.transfer_for(requester, ask)?)
-            }
+            (None, Query::TransferLeader(&ask)) => self.transfer_for(requester, caller, request, ask),
             (None, _) => self.read_for(requester, caller, Question::Request(request)),
         }
     }
@@ -147,10 +145,15 @@ impl Node {
             other => matches!(other, LogCommand::PutBatch { .. }),
         };
         let registration = ticks::registration(&command);
+        let granted_ms = keep_alives::granted_ms(&command);
         let caller = self.logged_caller(caller, &command)?;
         let index = self.propose_for(caller, request, command).map_err(|error| self.not_taken(error))?;
         if let Some((lead, at)) = self.lead.as_mut().zip(registration) {
             lead.ticks.proposed_registration(index, at);
+        }
+        if let Some((lead, ms)) = self.lead.as_mut().zip(granted_ms) {
+            let end = lead.time(self.now.time).plus_ms(ms);
+            lead.early_renewals.grant_proposed(&self.state, index, end);
         }
 
         self.waiting.proposals.insert(index, (self.raft.term(), requester));
@@ -308,6 +311,7 @@ impl Node {
                 let reply = self.keep_session(session, heard)?;
                 self.answer(requester, reply);
             }
+            Query::TransferLeader(_) => self.answer(requester, transfers::leads(self.config.node)),
             Query::ListMembers(_) => {
                 let body = Some(client_reply::Body::ListMembers(self.list_members()));
                 self.answer(requester, pb::ClientReply { index, body });

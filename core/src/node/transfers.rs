@@ -1,9 +1,12 @@
 //! Requests for a transfer of leadership, which are answered when there is a new leader.
 
 use super::{
-    Node,
+    Node, Refused,
+    callers::Caller,
+    question::Question,
     refuse::refusal,
     waiting::{Requester, WaitsFor},
+    wire::Request,
 };
 use crate::{
     mark::{self, CodePath},
@@ -13,7 +16,7 @@ use crate::{
 use quorate_proto::v1::{self as pb, client_reply};
 
 /// The answer that names the new leader. It has no index, because the new leader's state may be newer than this one.
-const fn leads(leader: NodeId) -> pb::ClientReply {
+pub(super) const fn leads(leader: NodeId) -> pb::ClientReply {
     let body = client_reply::Body::TransferLeader(pb::TransferLeaderReply { leader: leader.0 });
     pb::ClientReply { index: 0, body: Some(body) }
 }
@@ -23,8 +26,12 @@ impl Node {
     pub(super) fn transfer_for(
         &mut self,
         requester: Requester,
+        caller: Caller,
+        request: Request,
         ask: pb::TransferLeaderRequest,
-    ) -> Result<(), pb::Refusal> {
+    ) -> Result<(), Refused> {
+        self.may_transfer(&caller, ask)?;
+
         // If this is a retry, and leadership has already moved to this node, it must not move again.
         let over = ask.to == 0 && ask.from != 0 && NodeId(ask.from) != self.config.node;
         mark::reach_if(over, CodePath::TransferOver);
@@ -42,10 +49,9 @@ impl Node {
                 | TransferError::UnderWay(_) => refusal(pb::RefusalCode::Precondition, error.to_string()),
             })?;
 
-        // This node leads already. Other requests may still wait for a transfer that is under way.
+        // Nothing has to move, unless this node has been deposed without noticing. A quorum rules that out.
         if to == self.config.node {
-            self.answer(requester, leads(to));
-            return Ok(());
+            return self.read_for(requester, caller, Question::Request(request));
         }
 
         let token = self.waiting.token();

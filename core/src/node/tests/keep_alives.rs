@@ -124,6 +124,18 @@ fn a_slow_grant_counts_from_its_answer() {
 }
 
 #[test]
+fn the_expiry_of_another_lease_spares_a_lease_whose_grant_is_still_being_committed() {
+    let mut cluster = Cluster::with_lease(3);
+    cluster.run(SECOND / 2);
+    cluster.hold_writes();
+    cluster.ttl(LeaseGrantRequest { id: 2, ttl: 2 });
+    cluster.run(SECOND * 27 / 10);
+    cluster.release_writes();
+
+    assert_eq!([cluster.remaining(1), cluster.remaining(2)], [-1, 2]);
+}
+
+#[test]
 fn a_downgrade_keeps_acknowledged_renewals() {
     let mut cluster = Cluster::with_lease(100);
     let leader = cluster.leader();

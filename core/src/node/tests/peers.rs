@@ -228,6 +228,21 @@ fn a_transfer_to_the_leader_itself_does_not_end_another_transfer() {
 }
 
 #[test]
+fn a_leader_without_a_quorum_does_not_report_a_transfer_to_itself_as_done() {
+    for is_retry in [false, true] {
+        let mut cluster = Cluster::new(3);
+        cluster.run(Duration::from_secs(1));
+        let leader = cluster.leader();
+        let (to, from) = if is_retry { (0, cluster.follower().0) } else { (leader.0, 0) };
+        let ask = || Request::TransferLeader(pb::TransferLeaderRequest { to, from });
+
+        assert!(matches!(cluster.ask(leader, ask()), Some(Reply::TransferLeader(_))));
+        cluster.cut.push(leader);
+        assert_eq!(cluster.ask(leader, ask()), None);
+    }
+}
+
+#[test]
 fn the_verified_index_of_a_heartbeat_answer_is_remembered_for_its_directory() {
     let mut cluster = Cluster::new(3);
     cluster.run(Duration::from_secs(1));

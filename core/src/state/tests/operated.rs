@@ -3,7 +3,7 @@
 
 use super::*;
 use crate::{
-    level::{FIRST_LEVEL, OPERATED_LEVEL},
+    level::{FIRST_LEVEL, LOST_ONCE_LEVEL, OPERATED_LEVEL},
     limits::{ASIDE_MS, DRAIN_DEADLINE_MS, EXECUTOR_UNABLE, LOST_EXECUTORS, LOST_LISTED_MS},
 };
 use pb::ExecutorDrain as Drain;
@@ -260,6 +260,25 @@ fn a_lost_executor_is_listed_until_it_is_back_or_removed_or_a_day_is_over() {
     assert_eq!(world.lost_names(), ["m3"]);
     world.later(1_000);
     assert!(world.lost_names().is_empty());
+}
+
+#[test]
+fn a_machine_is_listed_once_when_its_last_registration_is_lost() {
+    // At the first feature level, a registration loses its directory.
+    for first_level in [FIRST_LEVEL, LOST_ONCE_LEVEL] {
+        for order in [[0, 1], [1, 0]] {
+            let mut world = World::new();
+            world.internal(Command::SetLevel { level: first_level });
+            let older = world.machine(1, 1).unwrap();
+            world.internal(Command::SetLevel { level: LOST_ONCE_LEVEL });
+            let registrations = [older, world.machine(1, 1).unwrap()];
+
+            world.expire(registrations[order[0]]);
+            assert!(world.lost_names().is_empty(), "{first_level}, {order:?}");
+            world.expire(registrations[order[1]]);
+            assert_eq!(world.lost_names(), ["m1"], "{first_level}, {order:?}");
+        }
+    }
 }
 
 #[test]

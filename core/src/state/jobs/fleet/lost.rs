@@ -1,7 +1,7 @@
 //! Executors whose leases have ended. They are listed by name until they come back, an operator decides about them, or a day is over.
 
 use crate::{
-    level::V2_LEVEL,
+    level::{LOST_ONCE_LEVEL, V2_LEVEL},
     limits::{LOST_EXECUTORS, LOST_LISTED_MS},
     state::jobs::tables::{Txn, machine::Machine},
     types::{ExecutorId, LeaseId},
@@ -44,7 +44,13 @@ fn is_back(txn: &Txn<'_>, lost: &pb::Executor) -> bool {
     let has_moved = |other: &pb::Executor| {
         other.id > lost.id && txn.wall_ms.saturating_sub(other.registered_wall_ms) <= lease_ms
     };
-    fleet.with_directory(lost.directory).next_back().is_some_and(has_moved)
+    // A registration has no directory if it dates from a new cluster's first moments, or from an older executor.
+    let mut unknown = fleet.with_directory(0).rev().take(LOST_EXECUTORS);
+    let has_unknown_twin =
+        txn.level() >= LOST_ONCE_LEVEL && unknown.any(|other| Machine::from(lost).is_same(other.into()));
+
+    has_unknown_twin
+        || fleet.with_directory(lost.directory).next_back().is_some_and(has_moved)
         || fleet.twins(lost).next().is_some()
 }
 

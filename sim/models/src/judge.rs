@@ -37,7 +37,7 @@ impl Judge<'_> {
     /// Checks a promise that the product is known to break, if the run includes that fault.
     pub(crate) fn check_known(&mut self, fault: KnownFault, is_kept: bool, message: impl Fn() -> String) {
         if self.includes(fault) {
-            self.check(fault.promise(), is_kept, message);
+            self.check(fault.promise(), is_kept, || format!("{} (known fault {})", message(), fault.name()));
         }
     }
 

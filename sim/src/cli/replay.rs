@@ -46,6 +46,9 @@ impl PlanSource {
         match self {
             Self::Seed(seed) => Ok(level.plan_of(*seed, &limits.limits())),
             Self::File(path) => {
+                if !limits.text().is_empty() {
+                    eprintln!("warning:{} applies only to seeds; edit the plan instead", limits.text());
+                }
                 let text = std::fs::read_to_string(path).with_context(|| {
                     format!("cannot read {}: give a seed, or the file of a plan", path.display())
                 })?;

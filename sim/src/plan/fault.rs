@@ -59,7 +59,7 @@ pub enum Way {
 
 /// The kinds of faults. Masters, executors and clients are given by their number, from 0 on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(tag = "kind", rename_all = "snake_case")]
+#[serde(tag = "kind", rename_all = "snake_case", deny_unknown_fields)]
 pub enum FaultKind {
     /// The process is killed and restarted later. A prefix of its pending writes reaches the disk.
     Crash {

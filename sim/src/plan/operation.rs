@@ -17,7 +17,7 @@ pub struct PlannedOperation {
 
 /// The kinds of operations.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(tag = "do", rename_all = "snake_case")]
+#[serde(tag = "do", rename_all = "snake_case", deny_unknown_fields)]
 pub enum Operation {
     /// Write a value that occurs only once in the run.
     Put {

@@ -1,6 +1,6 @@
 //! The whole plan of a run. [`Plan`] cannot get new fields, so plans grow here.
 
-use super::{Action, Plan, Settings};
+use super::{Action, Plan, Settings, settings::parse};
 use serde::{Serialize, Serializer};
 use serde_json::Value;
 
@@ -46,15 +46,7 @@ impl RunPlan {
     /// # Errors
     /// It is not valid JSON, or has an unknown field or an invalid value.
     pub fn read(text: &str) -> Result<Self, Box<dyn std::error::Error + Send + Sync>> {
-        let json: Value = serde_json::from_str(text)?;
-
-        let plan = if json.get("settings").is_some() || json.get("actions").is_some() {
-            Self::from_json(json)?
-        } else {
-            // From the text, because only then an error names its line.
-            Self::from(serde_json::from_str::<Plan>(text)?)
-        };
-
+        let plan = Self::from_json(serde_json::from_str(text)?)?;
         plan.validate()?;
         Ok(plan)
     }
@@ -63,13 +55,13 @@ impl RunPlan {
     pub(crate) fn from_json(mut json: Value) -> serde_json::Result<Self> {
         let settings = json.as_object_mut().and_then(|fields| fields.remove("settings"));
         let actions = json.as_object_mut().and_then(|fields| fields.remove("actions"));
-        let mut plan = Self::from(serde_json::from_value::<Plan>(json)?);
+        let mut plan = Self::from(parse::<Plan>("", json)?);
 
         if let Some(named) = settings {
             plan.settings = Some(plan.settings().overridden(named)?);
         }
         if let Some(actions) = actions {
-            plan.actions = serde_json::from_value(actions)?;
+            plan.actions = parse("actions", actions)?;
         }
         Ok(plan)
     }
@@ -204,6 +196,12 @@ mod tests {
         assert!(refusal("settings", json!({ "colour": 1 })).contains("colour"));
         assert!(refusal("settings", json!({ "piece_items": 65 })).contains("settings.piece_items is 65"));
         assert!(refusal("settings", json!(7)).contains("expected a map"));
+        assert!(refusal("settings", json!({ "value_files": 3 })).starts_with("settings.value_files: "));
+        assert!(refusal("faults", json!([{ "at_ms": -5 }])).starts_with("faults[0].at_ms: "));
+        assert!(
+            refusal("faults", action("pause", 0).to_string().replace("master", "mister").parse().unwrap())
+                .contains("mister")
+        );
         assert!(refusal("actions", action("meteor", 0)).contains("meteor"));
         assert!(refusal("actions", action("idle", 9)).contains("actions[0].master is 9"));
 

@@ -3,7 +3,10 @@
 //! A new one is a field here. The compiler then asks for its value in a plan that does not name it (`Settings::implied_by`), for
 //! its harmless value, and for its bounds (`validate`).
 
-use serde::{Deserialize, Serialize};
+use serde::{
+    Deserialize, Serialize,
+    de::{DeserializeOwned, Error},
+};
 use serde_json::{Map, Value};
 
 /// The field `settings` of a saved plan.
@@ -62,6 +65,11 @@ impl Settings {
         let mut all: Map<String, Value> = serde_json::from_value(serde_json::to_value(self)?)?;
         all.extend(serde_json::from_value::<Map<String, Value>>(named)?);
 
-        serde_json::from_value(Value::Object(all))
+        parse("settings.", Value::Object(all))
     }
+}
+
+/// Reads a part of a plan. An error begins with the path of the field, below `prefix`.
+pub(super) fn parse<T: DeserializeOwned>(prefix: &str, json: Value) -> serde_json::Result<T> {
+    serde_path_to_error::deserialize(json).map_err(|error| Error::custom(format!("{prefix}{error}")))
 }

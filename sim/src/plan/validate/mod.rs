@@ -83,7 +83,9 @@ impl RunPlan {
         };
 
         match first_missing(kind, present) {
-            Some((name, place)) => Err(wrong(format!("{field}.{name}"), place, "a machine of the plan")),
+            Some((name, place)) => {
+                Err(wrong(format!("{field}.{name}"), place, "a machine of the plan, counted from 0"))
+            }
             None => Ok(()),
         }
     }
@@ -260,9 +262,9 @@ impl Plan {
             return Err(wrong(format!("faults[{number}]"), "suspend", right));
         }
         // Settings that the core refuses are refused here with the core's own message.
-        self.config_of(0)
-            .validate()
-            .map_err(|error| wrong("masters or executors", error, "a configuration that is safe"))
+        self.config_of(0).validate().map_err(|error| {
+            wrong("the configuration", format!("invalid ({error})"), "one that a master accepts")
+        })
     }
 
     fn drift(&self, field: impl Display, ppb: i64) -> Checked {

@@ -19,6 +19,8 @@ const TRANSPORT: [&str; 15] = [
 const CONTEXT: [&str; 3] = ["LeaderElected", "ExecutorGone", "Leader term"];
 /// How many of the most recent distinct events a new one can repeat. A loop has several steps.
 const LOOP_LENGTH: usize = 6;
+/// The most context events, and the most responses. Elections and polling would crowd out all other events.
+const SHARES: [usize; 2] = [3, 6];
 
 #[derive(Default)]
 pub(super) struct History {
@@ -181,7 +183,15 @@ impl History {
             let count = if *count > 1 { format!("({count} times so far) ") } else { String::new() };
             (event.time, format!("{:<9} {count}{}", event.actor, event.text))
         };
-        rows[rows.len().saturating_sub(most)..].iter().map(describe).collect()
+        let mut shares = SHARES;
+        let has_share = |(event, _): &&(&Event, usize)| {
+            let is_response = event.text.starts_with("answered");
+            let share = &mut shares[usize::from(is_response)];
+            (!is_response && subject.is_none_or(|it| it.concerns(event)))
+                || share.checked_sub(1).inspect(|rest| *share = *rest).is_some()
+        };
+        let latest = Vec::from_iter(rows.iter().rev().filter(has_share).take(most));
+        latest.into_iter().rev().map(describe).collect()
     }
 }
 

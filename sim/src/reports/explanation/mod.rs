@@ -35,29 +35,35 @@ pub(crate) fn explain(level: Level, plan: &RunPlan) -> Option<String> {
     let mut lines = vec![format!("  Broken promise: {}", violation.rule.name())];
     lines.extend(wrap(&message).into_iter().map(|line| format!("    {line}")));
 
-    lines.push(format!("  Plan: {}", plan::describe_cluster(plan)));
-    let steps = plan::steps(plan);
-    lines.extend(steps.iter().take(PLAN_LINES).map(|(at_ms, text)| row(at_ms * 1_000_000, text, "")));
-    if steps.len() > PLAN_LINES {
-        lines.push(format!("    and {} more steps", steps.len() - PLAN_LINES));
-    }
-
     let subject = history.subject(&message);
+    // A long line is cut around whatever else the message names, or else around the subject.
+    let name = subject.as_ref().and_then(|it| it.name.split('/').next());
+    let names = Vec::from_iter(message.split('"').skip(1).step_by(2).chain(name));
+    let focus = |text: &str| names.iter().copied().find(|it| !it.is_empty() && text.contains(it));
+
+    lines.push(format!("  Plan: {}", plan::describe_cluster(plan)));
+    let mut steps = plan::steps(plan);
+    let hidden = steps.len().saturating_sub(PLAN_LINES);
+    steps.sort_by_key(|(_, text)| (focus(text).is_none(), text.starts_with("client")));
+    steps.truncate(PLAN_LINES);
+    steps.sort_by_key(|(at_ms, _)| *at_ms);
+    lines.extend(steps.iter().map(|(at_ms, text)| row(at_ms * 1_000_000, text, focus(text))));
+    lines.extend((hidden > 0).then(|| format!("    and {hidden} other steps")));
+
     lines.push(
         subject.as_ref().map_or_else(|| "  Last events:".to_owned(), |it| format!("  History of {it}:")),
     );
-    let focus = subject.as_ref().map_or("", |it| it.name.as_str());
     let events = history.about(subject.as_ref(), HISTORY_LINES);
-    lines.extend(events.iter().map(|(time, text)| row(*time, text, focus)));
-    lines.push(row(violation.time.max(history.end()), "the promise is broken", ""));
+    lines.extend(events.iter().map(|(time, text)| row(*time, text, focus(text))));
+    lines.push(row(violation.time.max(history.end()), "the promise is broken", None));
 
     Some(lines.join("\n"))
 }
 
 /// A line with a time in nanoseconds. If the text is too long, the part around `focus` is kept.
-fn row(time: u64, text: &str, focus: &str) -> String {
+fn row(time: u64, text: &str, focus: Option<&str>) -> String {
     let time = format!("  {:>9.3} s  ", time as f64 / 1e9);
-    format!("{time}{}", excerpt(text, focus, WIDTH - time.len()))
+    format!("{time}{}", excerpt(text, focus.unwrap_or_default(), WIDTH - time.len()))
 }
 
 fn wrap(text: &str) -> Vec<String> {

@@ -83,6 +83,16 @@ fn the_history_has_the_events_of_the_subject_and_counts_repetitions() {
 }
 
 #[test]
+fn elections_and_polling_do_not_crowd_out_the_events_of_the_subject() {
+    for noise in ["node 1    trace     LeaderElected { term: N }", r#"client 0  answered  "web" has N"#] {
+        let mut history = History::default();
+        history.add(0, r#"node 1    trace     JobSubmitted "web""#);
+        (1..100).for_each(|time| history.add(time, &noise.replace('N', &time.to_string())));
+        assert_eq!(history.about(history.subject("job web is late").as_ref(), 10)[0].0, 0);
+    }
+}
+
+#[test]
 fn a_stale_read_stays_after_the_write_that_it_missed() {
     let mut history = History::default();
     let read = [r#"c1   calls      get "k1""#, "c1   answered   v1"];

@@ -66,7 +66,7 @@ impl Calm {
                 self.machines_disturbed_until = until.max(self.machines_disturbed_until);
             }
             Scope::Silence(machine) if was_undisturbed => _ = self.silent_since.insert(machine, from),
-            Scope::Leadership | Scope::Silence(_) | Scope::WallClock => {}
+            Scope::Leadership | Scope::Silence(_) | Scope::WallClock | Scope::Clients => {}
         }
     }
 

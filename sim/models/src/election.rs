@@ -69,6 +69,11 @@ impl Election {
         }
     }
 
+    /// Whether the leader may have had a preferred successor since this time. It takes no writes while it hands over.
+    pub(crate) fn may_hand_over(&self, since: Time) -> bool {
+        self.preferred_voter().is_some() || self.outranked_at.is_some_and(|at| at >= since)
+    }
+
     pub(crate) fn leader_since(&self) -> Option<Time> {
         self.leader.map(|leader| leader.since)
     }

@@ -22,6 +22,7 @@ mod judge;
 mod known;
 mod observation;
 mod promise;
+mod requests;
 mod segments;
 mod status;
 #[cfg(test)]
@@ -110,6 +111,10 @@ impl Models {
             }
             Observation::Heartbeat { machine, executor, sent, is_acknowledged } => {
                 self.failover.heartbeat(judge, machine, executor, sent, is_acknowledged);
+            }
+            Observation::Answered => judge.check(Promise::RequestAnswered, true, String::new),
+            Observation::RequestFailed { client, sent, refusal } => {
+                requests::check_failure(judge, &self.election, (client, sent), refusal.as_deref());
             }
             Observation::ParticipantHeard(id) => self.segments.leases.heard(now, id),
             Observation::Process { machine, attempt, event } => {

@@ -62,6 +62,8 @@ pub enum Scope {
     Silence(u8),
     /// The wall clock of a master jumps.
     WallClock,
+    /// The links of any client.
+    Clients,
 }
 
 /// Something that has really happened. All times are true times.
@@ -101,6 +103,17 @@ pub enum Observation {
         sent: Time,
         /// Whether the masters have renewed the lease.
         is_acknowledged: bool,
+    },
+    /// A client has received its final response.
+    Answered,
+    /// One try of a client has failed. A driver that cannot see single tries leaves this out.
+    RequestFailed {
+        /// The client's number.
+        client: u8,
+        /// When the request was sent.
+        sent: Time,
+        /// The message with which a master has declared itself unavailable. `None`: the request has timed out.
+        refusal: Option<String>,
     },
     /// A heartbeat or tick of a proxy, writer or query node has reached a master.
     ParticipantHeard(ParticipantId),

@@ -32,6 +32,7 @@ pub enum Promise {
     RolloutPrompt,
     AfterKept,
     CancelWaits,
+    CancelForced,
     DeleteTerminal,
     PlaceKept,
     Published,
@@ -50,6 +51,7 @@ pub enum Promise {
     ChannelOwned,
 
     // The API.
+    RequestAnswered,
     RequestEffective,
     RejectionJustified,
     SummaryTrue,

@@ -277,9 +277,11 @@ impl Answers {
                 format!("{} is refused for ever as of no entry: {code:?}", request.brief())
             });
             if let Some(Body::TransferLeader(pb::TransferLeaderReply { leader })) = reply.body {
-                ledger.check(Invariant::AnswerValue, consensus.may_have_led(NodeId(leader)), || {
-                    format!("a transfer to node {leader} succeeds, which has never led")
-                });
+                ledger.check(
+                    Invariant::AnswerValue,
+                    consensus.may_have_led_since(NodeId(leader), floor),
+                    || format!("a transfer to node {leader} succeeds, which has not led since entry {floor}"),
+                );
             }
             return reference.alarms.refused_unlogged(ledger, request, floor, reason);
         }

@@ -4,7 +4,7 @@ use super::{Invariant, Ledger, reading::refusal};
 use pb::{AttemptEnd, ExecutorDrain, JobState, TaskState};
 use quorate_core::{
     command::{LogCommand, LogProposal},
-    level::{OPERATED_LEVEL, V2_LEVEL},
+    level::{LOST_ONCE_LEVEL, OPERATED_LEVEL, V2_LEVEL},
     limits::{ASIDE_MS, EXECUTOR_UNABLE},
     state::{ApplyOutcome, State},
     trace::ClusterEvent,
@@ -97,7 +97,9 @@ impl Fleet {
 
             let is_missed = !self.wanted.contains_key(name) && state.executors().all(|it| it.name != *name);
             let listed = state.lost_executors().filter(|it| it.name == *name).count();
-            ledger.check(Invariant::LossListed, listed == usize::from(is_missed), || {
+            let surplus = listed.checked_sub(usize::from(is_missed));
+            let may_be_twice = state.feature_level() < LOST_ONCE_LEVEL && surplus == Some(1);
+            ledger.check(Invariant::LossListed, surplus == Some(0) || may_be_twice, || {
                 format!(
                     "after entry {}, {name} is listed as lost {listed} times; it is missed: {is_missed}",
                     state.index()

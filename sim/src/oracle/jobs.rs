@@ -17,10 +17,6 @@ use quorate_core::{
 use quorate_proto::v1::{self as pb, AttemptEnd, JobState, TaskState};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A leader must force an overdue cancellation within this time, in milliseconds. With too many uncommitted entries it postpones
-/// that until something is applied, or for a heartbeat.
-const FORCED_WITHIN_MS: u64 = 3_000;
-
 /// The time for which an executor was registered.
 #[derive(Clone, Copy, Debug)]
 pub struct Registered {
@@ -32,32 +28,8 @@ pub struct Registered {
     pub to: Option<Index>,
 }
 
-/// If a leader has proposed nothing for this long, in milliseconds, it may not have been running, and gets the full time again.
-const SILENT_MS: u64 = 1_000;
-
-/// With a limit of uncommitted bytes in this range, small entries of clients may fit when a list of cancellations does not,
-/// so that these are delayed. With a lower limit only one entry is in flight at a time, and the leader's own entries come
-/// first.
+/// Unused, and kept because earlier releases have it.
 pub const CROWDED_BYTES: core::ops::Range<usize> = 2..10_000;
-
-/// A cancellation in progress.
-#[derive(Clone, Copy, Debug)]
-struct Cancel {
-    /// The time by which the job must have ended.
-    due: u64,
-    /// The end of the log when its leader learned of the cancellation.
-    known_at: Index,
-    /// Since when its leader could have forced it.
-    since: u64,
-}
-
-/// The present term and its leader's progress.
-#[derive(Clone, Copy, Debug, Default)]
-struct Leadership {
-    term: Term,
-    /// The end of the log when its leader began its regular work, or when it last had to wait for its own proposal.
-    busy_until: Index,
-}
 
 /// The state of these rules.
 #[derive(Default)]
@@ -77,12 +49,9 @@ pub struct Jobs {
     tasks: BTreeMap<TaskKey, pb::Task>,
     /// The tasks that are being stopped at their time limit.
     overdue: BTreeSet<TaskKey>,
-    cancels: BTreeMap<JobId, Cancel>,
-    leadership: Leadership,
-    /// The cluster time of the newest entry.
-    time: u64,
-    /// The last index in the log of the node that committed the newest entry first. `None`: unknown, or the send window
-    /// is [too small](CROWDED_BYTES); then the deadlines of leaders are not checked.
+    /// The deadline of each cancellation in progress.
+    cancels: BTreeMap<JobId, u64>,
+    /// Unused, and kept because earlier releases have it.
     pub ends_at: Option<Index>,
 }
 
@@ -146,11 +115,7 @@ impl Jobs {
         }
         // The cancellation is complete if only lost tasks were left.
         let canceling = |id: &JobId| state.job(id).is_some_and(|job| job.state() == JobState::Canceling);
-        self.cancels.retain(|id, cancel| {
-            cancel.since = state.time().0;
-            canceling(id)
-        });
-        (self.leadership, self.ends_at, self.time) = (Leadership::default(), None, state.time().0);
+        self.cancels.retain(|id, _| canceling(id));
         self.safeguarded_since = None;
         self.claims.clear();
         self.departed.clear();
@@ -238,36 +203,10 @@ impl Jobs {
         if took_effect && refusal(&applied.reply).is_none() {
             self.accepted(ledger, state, index, &proposal.command);
         }
-        self.overdue(ledger, state.time().0, at, &proposal.command);
     }
 
-    /// The first entry of a term is committed, so its leader begins its regular work.
-    pub const fn term_begins(&mut self, term: Term) {
-        let Some(busy_until) = self.ends_at else { return };
-        self.leadership = Leadership { term, busy_until };
-    }
-
-    /// Checks that the leader has forced all overdue cancellations.
-    fn overdue(&mut self, ledger: &mut Ledger, now: u64, at: LogPosition, command: &LogCommand) {
-        let Some(ends_at) = self.ends_at else { return };
-        let leadership = &mut self.leadership;
-        if matches!(command, LogCommand::ForceCancel { .. }) {
-            // Only one such entry is in flight at a time.
-            leadership.busy_until = leadership.busy_until.max(ends_at);
-        }
-        let silent = now.saturating_sub(core::mem::replace(&mut self.time, now)) > SILENT_MS;
-        for (id, cancel) in &mut self.cancels {
-            if silent || at.term != leadership.term || at.index <= leadership.busy_until.max(cancel.known_at)
-            {
-                cancel.since = now;
-            }
-            let until = cancel.since.max(cancel.due).saturating_add(FORCED_WITHIN_MS);
-            ledger.check(Invariant::CancelForced, now <= until, || {
-                let (index, due) = (at.index, cancel.due);
-                format!("at entry {index}, the cancel of job {id} has had time until {due}; it is {now}")
-            });
-        }
-    }
+    /// Does nothing, and is kept because earlier releases have it. The jobs model checks the deadlines of cancellations.
+    pub const fn term_begins(&mut self, _: Term) {}
 
     /// Checks the effect of an accepted command.
     fn accepted(&mut self, ledger: &mut Ledger, state: &State, index: Index, command: &LogCommand) {
@@ -419,7 +358,7 @@ impl Jobs {
         proposal: &LogProposal,
         id: &JobId,
     ) {
-        let due = self.cancels.get(id).map_or(0, |cancel| cancel.due);
+        let due = self.cancels.get(id).copied().unwrap_or(0);
         // A job that is not forced itself may end in the same entry, with its last child.
         let is_forced = |jobs: &[JobId]| jobs.contains(id) || state.time().0 >= due;
         if !matches!(&proposal.command, LogCommand::ForceCancel { jobs } if is_forced(jobs)) {
@@ -480,11 +419,7 @@ impl Jobs {
         }
         match record {
             Some(job) if job.state() == JobState::Canceling => {
-                let (due, known_at) = (job.cancel_deadline_ms, self.ends_at.unwrap_or_default());
-                let new = Cancel { due, known_at, since: state.time().0 };
-                if self.cancels.get(id).is_none_or(|cancel| cancel.due != due) {
-                    self.cancels.insert(id.clone(), new);
-                }
+                self.cancels.insert(id.clone(), job.cancel_deadline_ms);
             }
             _ => _ = self.cancels.remove(id),
         }

@@ -101,8 +101,6 @@ impl Oracles {
     #[must_use]
     pub fn of(plan: &Plan) -> Self {
         let mut oracles = Self::default();
-        oracles.consensus.crowded =
-            plan.masters.flow.iter().any(|flow| jobs::CROWDED_BYTES.contains(&flow.flow().uncommitted_bytes));
         oracles.contact.limits = (0..plan.masters.clocks.len()).map(|at| plan.masters.flow(at)).collect();
         oracles
     }

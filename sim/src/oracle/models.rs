@@ -52,9 +52,9 @@ record_as_invariants! {
     LeaseRenewed ExpiryJustified ExpiryPrompt
     StopJustified StopPrompt GraceKept Healthy ResultTrue StatusPrompt MoveJustified StartPrompt Tries Backoff
     OutcomeJustified OutcomePrompt TimeLimited RollbackJustified RolloutPrompt AfterKept ResourceKept
-    CancelWaits DeleteTerminal PlaceKept Published RunOnce DrainKind VersionJustified
+    CancelWaits CancelForced DeleteTerminal PlaceKept Published RunOnce DrainKind VersionJustified
     SealJustified SegmentFull SegmentClosed ReplicaKept ReplicaPlaced ChannelKept ChannelOwned
-    RequestEffective RejectionJustified SummaryTrue ExplanationTrue
+    RequestAnswered RequestEffective RejectionJustified SummaryTrue ExplanationTrue
 }
 
 impl Reference {
@@ -253,17 +253,18 @@ fn effect_of_fault(kind: &FaultKind) -> (Vec<Scope>, u64) {
 
         Fault::WallStep { .. } | Fault::WallResync { .. } => (Scope::WallClock, FOREVER),
 
-        // Drift stays within the permitted bounds, and no model's promise depends on clients.
+        Fault::CutClients { .. }
+        | Fault::CutClientOneWay { .. }
+        | Fault::Disconnect { .. }
+        | Fault::ClientStall { .. } => (Scope::Clients, 0),
+        Fault::LateAnswers { by_ms, .. } => (Scope::Clients, by_ms),
+
+        // Drift stays within the permitted bounds.
         Fault::MasterDrift { .. }
         | Fault::ExecutorDrift { .. }
         | Fault::ExecutorWallStep { .. }
         | Fault::Scrub { .. }
-        | Fault::CutClients { .. }
-        | Fault::CutClientOneWay { .. }
-        | Fault::LateAnswers { .. }
-        | Fault::DoubleRequests { .. }
-        | Fault::Disconnect { .. }
-        | Fault::ClientStall { .. } => return (Vec::new(), 0),
+        | Fault::DoubleRequests { .. } => return (Vec::new(), 0),
     };
     (vec![scope], aftermath_ms)
 }

@@ -52,7 +52,7 @@ pub struct Consensus {
     /// The index of each membership that any node has applied.
     memberships: Vec<Index>,
     term_max: Term,
-    /// Whether the send window of a leader may be [too small](super::jobs::CROWDED_BYTES).
+    /// Unused, and kept because earlier releases have it.
     pub crowded: bool,
 }
 
@@ -67,7 +67,7 @@ impl Consensus {
     /// The state for a new cluster that starts after this position with the data of a former one.
     #[must_use]
     pub fn heir(&self, at: LogPosition) -> Self {
-        Self { base: at.index, term_max: at.term, crowded: self.crowded, ..Self::default() }
+        Self { base: at.index, term_max: at.term, ..Self::default() }
     }
 
     /// The last index of the former cluster; 0 = there was none.
@@ -89,9 +89,10 @@ impl Consensus {
         self.committed.get(place).map(|committed| &committed.entry)
     }
 
-    /// Whether a node has led in any term. After a recovery, that is not known.
-    pub(crate) fn may_have_led(&self, node: NodeId) -> bool {
-        self.base != Index(0) || self.leaders.values().any(|leader| *leader == node)
+    /// Whether a node has led in the term of a committed entry, or later. After a recovery, that is not known.
+    pub(crate) fn may_have_led_since(&self, node: NodeId, index: Index) -> bool {
+        let term = self.entry(index).map_or(Term(0), |entry| entry.term);
+        self.base != Index(0) || self.leaders.range(term..).any(|(_, leader)| *leader == node)
     }
 
     fn seen(&mut self, place: usize) -> &mut Option<Seen> {
@@ -422,7 +423,7 @@ impl Consensus {
             }
             let entry = entry.clone();
             self.on_a_quorum(ledger, masters, master, voters, entry.position());
-            reference.apply(ledger, &entry, Some(raft.last_index()).filter(|_| !self.crowded));
+            reference.apply(ledger, &entry, None);
             self.committed.push(Committed { entry, in_term: raft.term() });
         }
     }

@@ -239,12 +239,9 @@ impl Reference {
         self.state = state;
     }
 
-    /// Applies the next committed entry. `last`: the last index in the log of the node that committed it first; `None`:
-    /// unknown, so that the deadlines of leaders are not checked.
-    pub fn apply(&mut self, ledger: &mut Ledger, entry: &Entry, last: Option<Index>) {
-        self.jobs.ends_at = last;
+    /// Applies the next committed entry. The last argument is unused, and kept because earlier releases have it.
+    pub fn apply(&mut self, ledger: &mut Ledger, entry: &Entry, _: Option<Index>) {
         if entry.data.is_empty() {
-            self.jobs.term_begins(entry.term);
             self.etcd.empty_entry(entry.term, self.state.time());
             self.state.skip(entry.index);
             self.hashes.push(self.state.hash());

@@ -144,6 +144,7 @@ impl Needs<'_> {
             Ask::Get(it) => vec![one(Type::Read, &it.key)],
             Ask::CompareAndSet(it) => vec![one(Type::Read, &it.key), one(Type::Write, &it.key)],
             Ask::SubmitJob(it) => vec![one(Type::Write, &job(it.id.as_str()))],
+            Ask::CancelJob(it) => vec![one(Type::Read, &job(&it.id)), one(Type::Write, &job(&it.id))],
             Ask::GetJob(it) => vec![one(Type::Read, &job(&it.id))],
             Ask::ListJobs(_) => vec![(Type::Read, job(""), "/_frame/jobs0".into())],
             Ask::Keys(it) => self.of_call(it)?,
@@ -164,6 +165,9 @@ impl Needs<'_> {
             }
             LogCommand::SubmitJob { id, .. } => {
                 pb::SubmitJobRequest { id: id?.to_string(), ..Default::default() }.into()
+            }
+            LogCommand::CancelJob { id, .. } => {
+                pb::CancelJobRequest { id: id.to_string(), ..Default::default() }.into()
             }
             LogCommand::Keys { request, .. } => (*request).into(),
             LogCommand::PutBatch { batch } => v1_form::of_puts(&batch.puts).into(),

@@ -25,7 +25,7 @@ use crate::{
     },
 };
 use bytes::Bytes;
-use quorate_core::state::ROOT;
+use quorate_core::{state::ROOT, types::Time};
 use quorate_proto::{
     v1::{self as pb, client_reply::Body, client_request::Body as Ask},
     v2,
@@ -73,6 +73,8 @@ pub struct Client {
     action_request: Option<ActionRequest>,
     /// The request in progress, if it is of `quorate.v2`. [`busy`](Self::busy) then holds its form in `quorate.v1`.
     pub(crate) v2_request: Option<v2::Request>,
+    /// When the latest try was sent.
+    pub(crate) asked_at: Time,
     /// Who it has logged in as, by the last try before that.
     callers: BTreeMap<u64, Arc<pb::Caller>>,
     session: Option<u64>,
@@ -108,6 +110,7 @@ impl Client {
             action_requests: VecDeque::new(),
             action_request: None,
             v2_request: None,
+            asked_at: Time(0),
             callers: BTreeMap::new(),
             session: None,
             sequence: 0,

@@ -19,7 +19,11 @@ use crate::{
     workloads::{actions::ActionRequest, invalid_requests, vector_store::Turn},
 };
 use bytes::Bytes;
-use quorate_core::{level::V2_LEVEL, types::Index};
+use quorate_core::{
+    level::V2_LEVEL,
+    types::{Index, Time},
+};
+use quorate_models::Observation;
 use quorate_proto::{
     v1::{self as pb, RefusalCode, client_reply::Body, client_request::Body as Ask},
     v2::{self, request::Body as AskV2},
@@ -96,6 +100,7 @@ impl World {
         let Some(busy) = &mut client.busy else { return };
         client.attempt += 1;
         busy.attempts += 1;
+        client.asked_at = Time(self.time);
         let attempt = client.attempt;
         let to = client.target;
         let bytes = wire::encode(&*busy.request, client.v2_request.as_ref());
@@ -148,6 +153,7 @@ impl World {
         }
         let to = client.target;
         let origin = Origin::Client { client: place, attempt };
+        self.observe(Observation::RequestFailed { client: place, sent: client.asked_at, refusal: None });
         self.client_sends(place, to, Event::RequestGone { to, origin });
         self.client_failed(place, None);
     }
@@ -270,6 +276,14 @@ impl World {
             let code = refusal.code();
             // A refusal in the log is final.
             let later = code == RefusalCode::Exhausted && wrong.is_none() && reply.index == 0;
+            if code == RefusalCode::Unavailable {
+                let sent = self.clients[usize::from(place)].asked_at;
+                self.observe(Observation::RequestFailed {
+                    client: place,
+                    sent,
+                    refusal: Some(refusal.message.clone()),
+                });
+            }
             if code == RefusalCode::Unavailable || later {
                 return self.client_failed(place, Some(refusal.leader));
             }
@@ -342,6 +356,7 @@ impl World {
     /// Ends the operation in progress with an answer after which its client does not try again.
     fn take_final_answer(&mut self, place: u8, answer: &Answer) {
         let reply = &answer.reply;
+        self.observe(Observation::Answered);
         self.wrong_refused(place, Some(reply));
         self.check_taken(place, reply);
         self.check_key_lease_kept(place, reply);

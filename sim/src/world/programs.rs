@@ -231,4 +231,9 @@ impl World {
         });
         behind.map(|master| format!("the data of node {} needs more than level {level}", master.id))
     }
+
+    /// Whether the level cannot rise this far, for example because one of the founders is never heard.
+    pub(super) fn stays_below(&self, level: u32) -> bool {
+        self.levels.level < level && self.level_due().is_none()
+    }
 }

@@ -215,6 +215,9 @@ impl World {
             self.open_executors();
             (0..self.executors.len() as u8).for_each(|place| self.ask_for_garbage(place));
         }
+        if since > self.plan.settle_ms * MILLISECOND / 2 && self.stays_below(V2_LEVEL) {
+            self.store.give_up();
+        }
         let busy = self.clients.iter().any(|client| client.busy.is_some() || !client.urgent.is_empty());
         for at in 0..self.masters.len() {
             // A master may have stopped only after the faults, for instance a slow one that had yet to notice a failed write.
@@ -378,7 +381,11 @@ impl World {
         let state = self.newest().filter(|_| jobs_have_ended)?.state();
         let keys = state.key_status();
 
-        let reserved = || kept_room(state).pop().map(|it| format!("{it:?} stays"));
+        // An executor outside of the core may never hear that it must stop a task that needs no lease.
+        let is_outside =
+            |id| self.executors.iter().any(|it| it.outside && it.id.is_some_and(|own| own.0 == id));
+        let is_due = |it: &pb::Reservation| !(it.forced && is_outside(it.executor));
+        let reserved = || kept_room(state).into_iter().find(is_due).map(|it| format!("{it:?} stays"));
         let unswept = || unswept_key(state).map(|key| format!("{key:?} stays"));
         let expired = || {
             state.key_leases().find(|it| it.ends_ms < state.time().0).map(|it| format!("{it:?} has expired"))

@@ -28,6 +28,8 @@ pub(super) struct SlowHardware {
     excused_until: u64,
     /// When each executor has registered last.
     registered_at: BTreeMap<u8, u64>,
+    /// When each executor has last lost its lease, and has begun to register again.
+    fenced_at: BTreeMap<u8, u64>,
     /// When no leader served for the last time.
     steady_since: u64,
     /// For each key lease: when its holder got the last answer, and its TTL, both in nanoseconds.
@@ -72,6 +74,7 @@ impl SlowHardware {
             lost_at: None,
             excused_until: 0,
             registered_at: BTreeMap::new(),
+            fenced_at: BTreeMap::new(),
             steady_since: 0,
             renewed: BTreeMap::new(),
         })
@@ -165,14 +168,16 @@ impl World {
 
     /// An executor has lost its lease, and kills its tasks.
     pub(super) fn check_lease_kept(&mut self, executor: u8) {
-        let Some(promise) = self.slow_hardware.as_ref().filter(|_| !self.settling) else { return };
+        let Some(promise) = self.slow_hardware.as_mut().filter(|_| !self.settling) else { return };
+        let registering_since = promise.fenced_at.insert(executor, self.time).unwrap_or(0);
 
         // The first lease counts from when the registration was sent, so a slow commit has used up a part of it.
         // If the leader is lost before the first renewal, a shorter failover is enough to end that lease.
         let executors = &self.plan.executors;
         let was_never_renewed =
             promise.registered_at.get(&executor).zip(promise.lost_at).is_some_and(|(&registered, lost)| {
-                (registered..registered + executors.heartbeat_ms * MILLISECOND).contains(&lost)
+                promise.steady_since > registering_since
+                    && lost < registered + executors.heartbeat_ms * MILLISECOND
                     && self.time <= registered + executors.lease_ms[0] * MILLISECOND
             });
 

@@ -19,7 +19,14 @@ pub(super) fn check(judge: &mut Judge<'_>, state: &State, touched: &[RecordId]) 
     });
     let Some((id, job)) = changed.and_then(|id| Some((id, state.job(id)?))) else { return };
     let request = pb::GetJobRequest { id: id.to_string(), tasks: true, limit: TASKS, ..Default::default() };
-    let Some(Reply::Job(status)) = ask(state, request) else { return };
+    let status = match ask(state, request) {
+        Some(Reply::Job(status)) => status,
+        other => {
+            return judge.check(Promise::ExplanationTrue, false, || {
+                format!("job {id} exists, and a request for its status gets {other:?}")
+            });
+        }
+    };
 
     let mut errors = Vec::from_iter(wrong_count(&status));
     for task in &status.tasks {
@@ -135,8 +142,10 @@ fn wrong_plan(state: &State, id: &JobId, job: &pb::Job, tasks: &[pb::Task]) -> O
         specification: Some(specification.clone()),
         with: Vec::new(),
     };
-    // The API has no plan for a child job, or for one that has ended.
-    let Reply::PlanJob(plan) = ask(state, request)? else { return None };
+    let plan = match ask(state, request) {
+        Some(Reply::PlanJob(plan)) => plan,
+        other => return has_plan(state, id, job).then(|| format!("a request for its plan gets {other:?}")),
+    };
     let warns = |field: &str| plan.warnings.iter().any(|warning| warning.starts_with(field));
 
     let is_placed = tasks.iter().any(|task| task.executor != 0 && task.version == job.progress().version);
@@ -149,4 +158,12 @@ fn wrong_plan(state: &State, id: &JobId, job: &pb::Job, tasks: &[pb::Task]) -> O
             && ["placement.required", "placement holds", "image", "project"].into_iter().any(warns))
         && warns("placement.spread") == lacks_label;
     (!is_right).then(|| format!("its plan is {:?}, with the warnings {:?}", plan.change, plan.warnings))
+}
+
+/// Whether a user could apply the job's specification again through `quorate.v1`.
+fn has_plan(state: &State, id: &JobId, job: &pb::Job) -> bool {
+    // The masters create runs and steps, whose ids have a dot, and add the command of a custom job.
+    let is_as_applied = !job.id.contains('.') && job.specification().options().engine.is_none();
+    let needs_v2 = job.specification().tasks == 0 || state.job_tail(id, job.progress().version).is_some();
+    job.state() == JobState::Running && is_as_applied && !needs_v2
 }

@@ -17,8 +17,12 @@ use quorate_proto::{
     v2::{self, CopyState, PlaceStage, catalog_answer::Answer},
 };
 
+/// The size of the page of jobs that is checked.
+const LISTED_JOBS: u32 = 8;
+
 pub(super) fn check(judge: &mut Judge<'_>, state: &State) {
     check_services(judge, state);
+    check_job_list(judge, state);
 
     if state.feature_level() >= V2_LEVEL && collections(state).next().is_some() {
         let places = Vec::from_iter(records(state, "places/"));
@@ -28,7 +32,7 @@ pub(super) fn check(judge: &mut Judge<'_>, state: &State) {
         check_garbage(judge, state, &places);
         for collection in collections(state) {
             check_channels(judge, state, &collection);
-            check_totals(judge, state, &collection, &segments);
+            check_totals(judge, state, &collection, (&segments, &places));
         }
     }
 }
@@ -63,6 +67,21 @@ fn check_services(judge: &mut Judge<'_>, state: &State) {
     }
 }
 
+/// A list of jobs says the same about each job as a request for that job alone.
+fn check_job_list(judge: &mut Judge<'_>, state: &State) {
+    let query = |request: pb::client_request::Body| state.query(&pb::ClientRequest { body: Some(request) });
+    let reply = query(pb::ListJobsRequest { limit: LISTED_JOBS, ..Default::default() }.into());
+    let Some(pb::client_reply::Body::ListJobs(list)) = &reply.body else { return };
+
+    let ids = list.jobs.iter().filter_map(|it| Some(it.job.as_ref()?.id.clone()));
+    let tails = ids.map(|id| state.tail_of(&query(pb::GetJobRequest { id, ..Default::default() }.into())));
+    let (jobs, health): (Vec<_>, Vec<_>) = tails.map(|tail| (tail.jobs, tail.health)).unzip();
+
+    let listed = state.tail_of(&reply);
+    compare(judge, "the listed options", &listed.jobs, &jobs.concat());
+    compare(judge, "the listed health", &listed.health, &health.concat());
+}
+
 fn check_query_nodes(judge: &mut Judge<'_>, state: &State, places: &[v2::Place]) {
     let status = |node: v2::QueryNode| {
         let participant = state.participant(ParticipantId(node.participant)).filter(|_| !node.gone)?;
@@ -92,13 +111,14 @@ fn check_query_nodes(judge: &mut Judge<'_>, state: &State, places: &[v2::Place])
 
     let reported = ask(state, v2::ListQueryNodesRequest::default());
     if let Some(Answer::ListQueryNodes(list)) = &reported {
-        let is_loaded = |it: &&v2::Copy| matches!(it.state(), CopyState::Loaded | CopyState::Leaving);
-        let unloaded =
-            places.iter().filter(|it| it.copies.iter().filter(is_loaded).count() < it.replicas as usize);
+        let unloaded = places
+            .iter()
+            .filter(|it| it.copies.iter().filter(|it| serves(it)).count() < it.replicas as usize);
+        let first = unloaded.clone().next().map_or(0, |it| it.segment);
         let unloaded = unloaded.count() as u64;
         judge.check_known(KnownFault::LoadingCountsAsLoaded, list.lacking >= unloaded, || {
             format!(
-                "the API reports {} segments that lack replicas, but {unloaded} lack loaded ones",
+                "segment {first} and {unloaded} in all lack loaded replicas, but the API counts only {}",
                 list.lacking
             )
         });
@@ -135,31 +155,53 @@ fn check_channels(judge: &mut Judge<'_>, state: &State, collection: &pb::Collect
     compare(judge, &what, &Vec::from_iter(reported), &Vec::from_iter(counted));
 }
 
-fn check_totals(judge: &mut Judge<'_>, state: &State, collection: &pb::Collection, segments: &[pb::Segment]) {
-    for partition in partitions(state, collection.id) {
-        let own = || segments.iter().filter(|it| it.partition == partition.id);
-        let count = |wanted| own().filter(|it| it.state() == wanted).count() as u64;
-        let flushed = own().filter(|it| it.state() == SegmentState::Flushed);
-        let counted = [
-            own().map(|it| it.rows).fold(0, u64::saturating_add),
-            flushed.map(|it| it.rows).fold(0, u64::saturating_add),
-            count(SegmentState::Growing),
-            count(SegmentState::Sealed),
-            count(SegmentState::Flushing),
-            count(SegmentState::Flushed),
-        ];
+/// The totals of each partition, and of the whole collection.
+fn check_totals(
+    judge: &mut Judge<'_>,
+    state: &State,
+    collection: &pb::Collection,
+    (segments, places): (&[pb::Segment], &[v2::Place]),
+) {
+    let all = Vec::from_iter(partitions(state, collection.id));
 
-        let what = format!("the rows and segments of partition {}/{}", collection.name, partition.name);
-        let request = message!(v2::DescribePartitionRequest {
-            collection: collection.name.clone(),
-            name: partition.name.clone()
-        });
-        let reported = match ask(state, request) {
+    for only in all.iter().map(Some).chain([None]) {
+        let counts = |id| only.map_or_else(|| all.iter().any(|it| it.id == id), |it| it.id == id);
+        let own = Vec::from_iter(segments.iter().filter(|it| counts(it.partition)));
+        let is_served = |it: &&v2::Place| {
+            counts(it.partition) && it.stage() == PlaceStage::Routed && it.copies.iter().any(serves)
+        };
+        let counted = totals(&own, places.iter().filter(is_served).count());
+
+        let name = only.map(|it| it.name.clone()).unwrap_or_default();
+        let what = format!("the rows and segments of {}/{name}", collection.name);
+        let request =
+            message!(v2::DescribePartitionRequest { collection: collection.name.clone(), name: name });
+        let mut reported = match ask(state, request) {
             Some(Answer::Describe(description)) => description.statistics,
             _ => None,
         };
-        let reported =
-            reported.map(|it| [it.rows, it.stored_rows, it.growing, it.sealed, it.flushing, it.flushed]);
+        reported.iter_mut().for_each(|it| it.memory_bytes = 0);
         compare(judge, &what, &reported, &Some(counted));
     }
+}
+
+fn totals(segments: &[&pb::Segment], served: usize) -> v2::Statistics {
+    let in_state = |wanted| segments.iter().filter(move |it| it.state() == wanted);
+    let unflushed = || segments.iter().filter(|it| it.state() != SegmentState::Flushed).map(|it| it.id);
+
+    message!(v2::Statistics {
+        rows: segments.iter().map(|it| it.rows).fold(0, u64::saturating_add),
+        stored_rows: in_state(SegmentState::Flushed).map(|it| it.rows).fold(0, u64::saturating_add),
+        growing: in_state(SegmentState::Growing).count() as u64,
+        sealed: in_state(SegmentState::Sealed).count() as u64,
+        flushing: in_state(SegmentState::Flushing).count() as u64,
+        flushed: in_state(SegmentState::Flushed).count() as u64,
+        oldest_unflushed: unflushed().min().unwrap_or(0),
+        newest_unflushed: unflushed().max().unwrap_or(0),
+        served: served as u64,
+    })
+}
+
+fn serves(replica: &v2::Copy) -> bool {
+    matches!(replica.state(), CopyState::Loaded | CopyState::Leaving)
 }

@@ -128,6 +128,16 @@ impl Attempt {
         self.may_kill |= !keeps_grace || may_be_replaced_run;
     }
 
+    /// A paused executor learns of a failed check late, when `start_within` may be over.
+    pub(super) fn note_delayed_check(&mut self, judge: &Judge<'_>) {
+        let Some((process, health)) = self.process.as_mut().zip(self.file.health) else { return };
+        let Some((started_at, checked_at)) = process.started_at.zip(process.checked_at) else { return };
+
+        process.may_be_unhealthy |= process.ready_at.is_none()
+            && judge.calm.undisturbed_machine(process.machine) >= checked_at
+            && judge.may_have_elapsed(started_at, health.start_within);
+    }
+
     pub(super) fn record(&mut self, judge: &Judge<'_>, machine: u8, event: ProcessEvent) {
         let now = judge.now;
         if event == ProcessEvent::Launched {

@@ -1,19 +1,32 @@
-//! A drain moves the tasks of a healthy service without waiting for its deadline.
+//! A drain moves the tasks of a healthy service without waiting for its deadline, and stops system tasks last.
 
-use super::{Job, Jobs};
+use super::{Job, Jobs, attempt::Attempt};
 use crate::{
-    failover::Failover,
+    failover::{Drain, Failover},
+    job_file::JobFile,
     judge::{Judge, Promise},
+    observation::ProcessEvent,
 };
 use core::time::Duration;
 use quorate_core::{
     level::V2_LEVEL,
-    types::{ExecutorId, JobId, Time},
+    types::{AttemptId, ExecutorId, JobId, Time},
 };
 use quorate_proto::{
     v1::{ExecutorDrain, TaskState},
     v2::RolloutKind,
 };
+
+impl Drain {
+    fn may_be_over(self, judge: &Judge<'_>) -> bool {
+        self.deadline.is_none_or(|deadline| judge.may_have_elapsed(self.earliest, deadline))
+    }
+
+    /// A drain moves services at once, and lets batch tasks run until its deadline.
+    pub(super) fn may_evict(self, judge: &Judge<'_>, file: &JobFile) -> bool {
+        self.mode != ExecutorDrain::Closed && (file.is_service || self.may_be_over(judge))
+    }
+}
 
 fn emptied_since(fleet: &Failover, executor: ExecutorId) -> Option<Time> {
     let drain = fleet.registration(executor)?.drain?;
@@ -32,6 +45,54 @@ impl Job {
 }
 
 impl Jobs {
+    /// A drain may be lifted between the order to stop and the signal.
+    pub(super) fn note_drained_system_tasks(&mut self, judge: &Judge<'_>, fleet: &Failover) {
+        for id in &self.open {
+            let Attempt { executor, ref file, .. } = self.attempts[id];
+            let Some(drain) = fleet.registration(executor).and_then(|it| it.drain).filter(|_| file.is_system)
+            else {
+                continue;
+            };
+
+            let mut others = self.open.iter().map(|id| &self.attempts[id]);
+            let is_last = !others.any(|it| it.executor == executor && it.is_listed && !it.file.is_system);
+            self.attempts.get_mut(id).expect("every open attempt is known").may_be_drained |=
+                is_last || drain.may_be_over(judge);
+        }
+    }
+
+    /// System tasks stop last, both during a drain and when their executor shuts down.
+    pub(super) fn check_system_task(
+        &self,
+        judge: &mut Judge<'_>,
+        fleet: &Failover,
+        id: &AttemptId,
+        signal: ProcessEvent,
+    ) {
+        let attempt = &self.attempts[id];
+        let Some(job) = self.jobs.get(&id.task.job).filter(|job| job.status.file.is_system) else { return };
+        let may_be_early = !job.should_run()
+            || fleet.registration(attempt.executor).is_none_or(|it| !it.delays_stops)
+            || job.reconfigured_at >= attempt.assigned_at
+            || job.status.rollout != RolloutKind::Unspecified
+            || self.has_preemption
+            || attempt.may_be_drained;
+        if signal != ProcessEvent::Terminated || !attempt.is_serving() || may_be_early {
+            return;
+        }
+
+        let other = self.open.iter().find(|other| {
+            let other = &self.attempts[other];
+            other.executor == attempt.executor
+                && other.is_listed
+                && !other.file.is_system
+                && other.live_process().is_some_and(|it| it.started_at.is_some() && !it.is_killed)
+        });
+        judge.check(Promise::DrainKind, other.is_none(), || {
+            format!("the system task {id} is stopped while {other:?} still runs on its executor")
+        });
+    }
+
     pub(super) fn check_drain_deadlines(&self, judge: &mut Judge<'_>, fleet: &Failover) {
         for (id, job) in &self.jobs {
             let Some(drained_since) = job.drained_since(fleet).filter(|_| self.may_move_now(fleet, id, job))

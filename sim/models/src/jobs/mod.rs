@@ -200,6 +200,11 @@ impl Jobs {
         id: &AttemptId,
         event: ProcessEvent,
     ) {
+        if let (Some(attempt), ProcessEvent::Terminated | ProcessEvent::Killed) =
+            (self.attempts.get_mut(id), event)
+        {
+            attempt.note_delayed_check(judge);
+        }
         let attempt = self.attempts.get(id);
         judge.check(Promise::ResultTrue, attempt.is_some(), || {
             format!("machine {machine} runs {id}, which the masters have never assigned")

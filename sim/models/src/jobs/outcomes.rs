@@ -195,7 +195,7 @@ impl Jobs {
         }
         for (canceled, timeout) in job.cancellations.iter().filter(|_| job.ended.is_none()) {
             let allowed = if state == JobState::Canceling { *timeout } else { Duration::ZERO };
-            judge.check_masters_deadline(Promise::OutcomePrompt, (canceled.latest, allowed), || {
+            judge.check_masters_deadline(Promise::CancelForced, (canceled.latest, allowed), || {
                 format!("job {id} was canceled, and is {state:?}")
             });
         }

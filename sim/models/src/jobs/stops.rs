@@ -2,7 +2,7 @@
 
 use super::{Job, Jobs, Task, attempt::Attempt};
 use crate::{
-    failover::{Drain, Failover},
+    failover::Failover,
     job_file::JobFile,
     judge::{Judge, Promise},
     known::KnownFault,
@@ -10,10 +10,7 @@ use crate::{
 };
 use core::time::Duration;
 use quorate_core::types::{AttemptId, Time};
-use quorate_proto::{
-    v1::{ExecutorDrain, TaskState},
-    v2::RolloutKind,
-};
+use quorate_proto::v1::{ExecutorDrain, TaskState};
 
 /// The longest time that a simulated health check takes.
 const CHECK_TIME: Duration = Duration::from_millis(50);
@@ -45,7 +42,7 @@ impl Jobs {
                 || attempt.version != job.status.version
                 || id.epoch.0 <= job.restart_allowed.0
                 || (project.is_preemptible && preemptors.iter().any(outranks))
-                || registration.and_then(|it| it.drain).is_some_and(|it| may_evict(judge, it, &attempt.file));
+                || registration.and_then(|it| it.drain).is_some_and(|it| it.may_evict(judge, &attempt.file));
         }
     }
 
@@ -82,56 +79,6 @@ impl Jobs {
         } else if !is_executor_ending && file.outlives_lease && attempt.was_lost && drain.is_none() {
             judge.check_known(KnownFault::OnlyCopyKilledOnReturn, serving >= file.tasks, message);
         }
-    }
-
-    /// A drain may be lifted between the order to stop and the signal.
-    pub(super) fn note_drained_system_tasks(&mut self, judge: &Judge<'_>, fleet: &Failover) {
-        for id in &self.open {
-            let Attempt { executor, ref file, .. } = self.attempts[id];
-            let Some(drain) = fleet.registration(executor).and_then(|it| it.drain).filter(|_| file.is_system)
-            else {
-                continue;
-            };
-
-            let mut others = self.open.iter().map(|id| &self.attempts[id]);
-            let is_last = !others.any(|it| it.executor == executor && it.is_listed && !it.file.is_system);
-            let is_over =
-                drain.deadline.is_none_or(|deadline| judge.may_have_elapsed(drain.earliest, deadline));
-            self.attempts.get_mut(id).expect("every open attempt is known").may_be_drained |=
-                is_last || is_over;
-        }
-    }
-
-    /// System tasks stop last, both during a drain and when their executor shuts down.
-    pub(super) fn check_system_task(
-        &self,
-        judge: &mut Judge<'_>,
-        fleet: &Failover,
-        id: &AttemptId,
-        signal: ProcessEvent,
-    ) {
-        let attempt = &self.attempts[id];
-        let Some(job) = self.jobs.get(&id.task.job).filter(|job| job.status.file.is_system) else { return };
-        let may_be_early = !job.should_run()
-            || fleet.registration(attempt.executor).is_none_or(|it| !it.delays_stops)
-            || job.reconfigured_at >= attempt.assigned_at
-            || job.status.rollout != RolloutKind::Unspecified
-            || self.has_preemption
-            || attempt.may_be_drained;
-        if signal != ProcessEvent::Terminated || !attempt.is_serving() || may_be_early {
-            return;
-        }
-
-        let other = self.open.iter().find(|other| {
-            let other = &self.attempts[other];
-            other.executor == attempt.executor
-                && other.is_listed
-                && !other.file.is_system
-                && other.live_process().is_some_and(|it| it.started_at.is_some() && !it.is_killed)
-        });
-        judge.check(Promise::DrainKind, other.is_none(), || {
-            format!("the system task {id} is stopped while {other:?} still runs on its executor")
-        });
     }
 
     /// The status shows in time that a task is being stopped.
@@ -192,12 +139,6 @@ fn has_surge_tasks(job: &Job) -> bool {
     job.versions.values().any(|file| file.starts_first)
 }
 
-/// A drain moves services at once, and lets batch tasks run until its deadline.
-fn may_evict(judge: &Judge<'_>, drain: Drain, file: &JobFile) -> bool {
-    let is_over = drain.deadline.is_none_or(|deadline| judge.may_have_elapsed(drain.earliest, deadline));
-    drain.mode != ExecutorDrain::Closed && (file.is_service || is_over)
-}
-
 pub(super) fn check_signal(
     judge: &mut Judge<'_>,
     fleet: &Failover,
@@ -222,7 +163,7 @@ pub(super) fn check_signal(
         // A task that a disconnected executor has restarted must be healthy when the executor reconnects.
         || (attempt.was_relaunched && process.ready_at.is_none())
         || attempt.may_have_timed_out(judge)
-        || drain.is_some_and(|drain| may_evict(judge, drain, &attempt.file));
+        || drain.is_some_and(|drain| drain.may_evict(judge, &attempt.file));
     judge.check(Promise::StopJustified, has_cause, || {
         format!(
             "{id} is {signal:?} on machine {}, and no request, fault or limit explains that",

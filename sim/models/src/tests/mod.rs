@@ -342,7 +342,7 @@ fn a_backoff_is_measured_in_true_time() {
 
 #[test]
 fn a_cancellation_is_forced_at_its_timeout_in_true_time() {
-    for (promise, wrong_ms) in [(Promise::CancelWaits, 500), (Promise::OutcomePrompt, 2_000)] {
+    for (promise, wrong_ms) in [(Promise::CancelWaits, 500), (Promise::CancelForced, 2_000)] {
         notices(promise, |cluster, deviates| {
             cluster.cancel(1_000);
             cluster.process(ProcessEvent::Terminated);
@@ -361,6 +361,22 @@ fn a_deadline_counts_only_from_the_end_of_a_fault() {
         cluster.cancel(60_000);
         cluster.wait(if deviates { 3_000 } else { 2_100 });
     });
+}
+
+#[test]
+fn a_request_fails_only_around_a_fault() {
+    for refusal in [None, Some("there is no leader".to_owned())] {
+        for scope in [Scope::Master(2), Scope::Clients] {
+            notices(Promise::RequestAnswered, |cluster, deviates| {
+                let sent = cluster.now();
+                if !deviates {
+                    cluster.observe(Observation::Fault { scope, from: sent, until: sent });
+                }
+                cluster.wait(1_000);
+                cluster.observe(Observation::RequestFailed { client: 0, sent, refusal: refusal.clone() });
+            });
+        }
+    }
 }
 
 fn change_registry(change: pb::change_registry_request::Change) -> LogCommand {

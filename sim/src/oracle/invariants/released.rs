@@ -126,6 +126,7 @@ impl Invariant {
             | Self::SlowButSteady
             | Self::LeaderKept
             | Self::LeaderElected
+            | Self::RequestAnswered
             | Self::LeaseRenewed => Rule::Liveness,
             Self::RequestEffective => Rule::AnswerCommitted,
             Self::RejectionJustified => Rule::ValidTaken,

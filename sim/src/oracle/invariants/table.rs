@@ -338,6 +338,7 @@ invariants! {
     ReplicaPlaced = "M4 a segment gets its replicas in time",
     ChannelKept = "M4 a channel changes its writer only for a cause",
     ChannelOwned = "M4 a channel gets a writer in time",
+    RequestAnswered = "M5 healthy masters answer every request in time",
     RequestEffective = "M5 an accepted request has its effect",
     RejectionJustified = "M5 a request is rejected only for a cause",
     SummaryTrue = "M5 lists and totals agree with the records",

@@ -69,6 +69,11 @@ impl Limits {
         Ok(())
     }
 
+    /// A recovery keeps the limits, and drops all alarms.
+    pub(super) const fn inherit(&mut self) {
+        self.has_alarm = false;
+    }
+
     /// Checks Quorate's own writes of keys, before the model has them.
     pub(super) fn applied(
         &mut self,
@@ -77,6 +82,8 @@ impl Limits {
         command: &LogCommand,
         reply: &pb::ClientReply,
     ) {
+        self.has_alarm &=
+            !matches!(command, LogCommand::DisarmAlarm { node: None }) || refusal(reply).is_some();
         if !matches!(command, LogCommand::Put { .. } | LogCommand::CompareAndSet { .. }) {
             return;
         }

@@ -140,6 +140,7 @@ impl Keys {
         }
 
         self.expired.clear();
+        self.limits.inherit();
 
         let known = self.model.events.len();
         self.published.withdraw_all(&mut self.model);
@@ -186,6 +187,10 @@ impl Keys {
                 job_keys::change(&mut self.model, state, request);
             }
             (LogCommand::Place, _) if job_keys::sweep(ledger, &mut self.model, state) => {}
+            (LogCommand::SetLevel { .. }, _) if state.feature_level() < KEYS_LEVEL => {
+                self.limits = Limits::default();
+                self.retention.set(None);
+            }
             (LogCommand::SetLevel { .. }, _) => {}
             _ => may_change = false,
         }

@@ -128,6 +128,9 @@ impl Process {
             format!("{ask:?} is sent while {writer:?} runs")
         });
 
+        let is_stuck = self.oracle.is_registered && matches!(ask, Some(Ask::RegisterWorker(_)));
+        ledger.check(Invariant::WorkerObeys, !is_stuck, || format!("a registered worker sends {ask:?}"));
+
         if let Request::V2(added) = &request
             && let Some(v2::request::Body::WorkerHeartbeat(beat)) = &added.body
         {

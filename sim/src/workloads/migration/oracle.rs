@@ -46,6 +46,7 @@ pub(super) struct WorkerOracle {
     pub(super) leased_until: Time,
     pub(super) is_leaving: bool,
     is_refused: bool,
+    pub(super) is_registered: bool,
     told: BTreeMap<Identity, Told>,
 }
 
@@ -53,7 +54,10 @@ impl WorkerOracle {
     pub(super) fn answered(&mut self, number: u64, answer: &Body, orders: &[v2::Order]) {
         match answer {
             _ if number != self.asked.0 => {}
-            Body::Refusal(refusal) => self.is_refused |= refusal.code() == pb::RefusalCode::NotFound,
+            Body::Refusal(refusal) if refusal.code() == pb::RefusalCode::NotFound => {
+                (self.is_refused, self.is_registered) = (true, false);
+            }
+            Body::Worker(_) => self.is_registered = true,
             Body::WorkerAssignment(assignment) => {
                 (self.leased_until, self.is_refused) =
                     (Time(self.asked.1.0 + assignment.ttl_ms * MILLISECOND), false);

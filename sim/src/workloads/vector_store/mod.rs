@@ -134,6 +134,10 @@ impl Store {
         }
     }
 
+    pub(crate) fn give_up(&mut self) {
+        self.runs.clear();
+    }
+
     /// What is still to happen after the faults.
     pub(crate) fn unsettled(&self) -> Option<String> {
         (!self.runs.is_empty()).then(|| format!("the vector store waits for {}", self.world.awaited))

@@ -264,8 +264,10 @@ impl Node {
             let reply = match read.question {
                 Question::Right(_, command) if let Some(reply) = self.renew_early(&command) => Ok(reply),
                 Question::Right(request, command) => {
-                    if let Err(why) = self.change_for(read.requester, read.caller, request, *command) {
-                        self.refuse_unproposed(read.requester, why);
+                    let deadline = read.heard + self.config.timing.request_timeout;
+                    match self.change_for(read.requester, read.caller, request, *command) {
+                        Ok(()) => self.waiting.pass_deadline_on(token, deadline),
+                        Err(why) => self.refuse_unproposed(read.requester, why),
                     }
                     continue;
                 }

@@ -5,7 +5,6 @@ use crate::{
     judge::{Judge, Promise},
     observation::Scope,
 };
-use core::time::Duration;
 use quorate_core::types::Time;
 
 /// After a fault or an election, followers get this many election timeouts to reconnect and catch up.
@@ -29,8 +28,12 @@ pub(crate) fn check_failure(
         Some(message) => judge.check(Promise::RequestAnswered, false, || {
             format!("client {client} is told to try again, although the masters are healthy: {message}")
         }),
-        None => judge.check_masters_deadline(Promise::RequestAnswered, (sent, Duration::ZERO), || {
-            format!("client {client} gets no response")
-        }),
+        None => {
+            // A request may have to wait for one entry before it gets its own.
+            let waited = judge.now.since(sent);
+            judge.check(Promise::RequestAnswered, waited <= 2 * judge.commit_time(), || {
+                format!("client {client} gets no response for {waited:?}, although the masters are healthy")
+            });
+        }
     }
 }

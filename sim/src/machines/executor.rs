@@ -5,6 +5,7 @@ use crate::{
     common::{
         event::{Event, Origin},
         fixtures::SPOT,
+        random::{Purpose, again, draw, within},
     },
     machines::{clock::Clock, input_buffer::InputBuffer, process_options::Hosted},
     plan::{Behaviour, ExecutorsPlan},
@@ -41,6 +42,24 @@ pub struct Process {
     pub behaviour: Behaviour,
     /// What it does besides, if its job has options.
     pub hosted: Option<Hosted>,
+}
+
+impl Process {
+    /// A process that is being started, and the milliseconds until it runs.
+    pub(crate) fn new(
+        seed: u64,
+        attempt: AttemptId,
+        job: &pb::JobSpecification,
+        run: u64,
+        deadline: Time,
+    ) -> (Self, u64) {
+        let name = attempt.task.job.as_str().bytes().fold(0, |hash, byte| again(hash, u64::from(byte)));
+        let luck = draw(seed, Purpose::Process, &[name, u64::from(attempt.task.number), attempt.epoch.0]);
+        let (behaviour, hosted) = (Behaviour::of(&job.argv, luck), Hosted::of(job, attempt.task.number));
+
+        let (up, killed, asked) = (false, false, false);
+        (Self { attempt, run, up, killed, asked, deadline, behaviour, hosted }, within(again(luck, 4), 1, 20))
+    }
 }
 
 /// The time that a process may take to end.

@@ -290,6 +290,24 @@ pub struct NetworkPlan {
     pub call_late_ms: u64,
 }
 
+impl NetworkPlan {
+    /// A network that delivers every message once and in order.
+    pub(crate) const fn reliable(latency_min_us: u64, latency_max_us: u64) -> Self {
+        let [tail_ppm, tail_us, loss_ppm, duplicate_ppm, reorder_ppm, call_ppm, call_late_ms] = [0; 7];
+        Self {
+            latency_min_us,
+            latency_max_us,
+            tail_ppm,
+            tail_us,
+            loss_ppm,
+            duplicate_ppm,
+            reorder_ppm,
+            call_ppm,
+            call_late_ms,
+        }
+    }
+}
+
 /// Whether reads under a leader lease are off.
 #[allow(clippy::trivially_copy_pass_by_ref, reason = "serde asks for a reference")]
 const fn is_zero_ppm(value: &u32) -> bool {

@@ -299,5 +299,5 @@ fn a_change_of_what_seeds_mean_comes_with_a_new_number() {
         core::hash::Hasher::write(&mut hasher, &plan);
     }
     let made = (GENERATOR, core::hash::Hasher::finish(&hasher));
-    assert_eq!(made, (45, 0x5318_5805_cd3b_1583), "{made:x?}");
+    assert_eq!(made, (46, 0x67d1_fdae_fc06_fe69), "{made:x?}");
 }

@@ -8,10 +8,7 @@ use crate::{
         random::{Purpose, again, chance, draw, within},
         time::MILLISECOND,
     },
-    machines::{
-        executor::{Grace, Process, labels},
-        process_options::Hosted,
-    },
+    machines::executor::{Grace, Process, labels},
     metrics::marks::SimMark,
     oracle::{Invariant, launches::Machine, processes::ProcessReport},
     plan::Behaviour,
@@ -86,28 +83,14 @@ impl World {
         });
         self.mark(27, place, serial, attempt.to_string().as_bytes());
         self.line(Endpoint::Executor(place), "spawn", || format!("{attempt} until {deadline:?}"));
-        let job = attempt.task.job.as_str().bytes().fold(0, |hash, byte| again(hash, u64::from(byte)));
-        let luck =
-            draw(self.plan.seed, Purpose::Process, &[job, u64::from(attempt.task.number), attempt.epoch.0]);
-        let behaviour = Behaviour::of(&specification.argv, luck);
-        let hosted = Hosted::of(specification, attempt.task.number);
-        let process = Process {
-            attempt,
-            run: self.executors[at].run,
-            up: false,
-            killed: false,
-            asked: false,
-            deadline,
-            behaviour,
-            hosted,
-        };
+        let (process, start_ms) =
+            Process::new(self.plan.seed, attempt, specification, self.executors[at].run, deadline);
         let executor = &mut self.executors[at];
         executor.processes.insert(serial, process);
         let stop_timeout = Duration::from_millis(specification.stop_timeout_ms);
         executor.graces.insert(serial, Grace { stop_timeout, ends: None });
         let guard = (deadline != Time::FAR).then(|| executor.clock.true_time(deadline).max(self.time));
-        let starts =
-            self.time + (within(again(luck, 4), 1, 20) + website::start_ms(specification)) * MILLISECOND;
+        let starts = self.time + (start_ms + website::start_ms(specification)) * MILLISECOND;
         self.queue.push(starts, Event::ProcessUp { executor: place, serial });
         if let Some(guard) = guard {
             self.queue.push(guard, Event::Guard { executor: place, serial });

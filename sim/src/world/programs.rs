@@ -147,10 +147,11 @@ impl World {
             && !master.rolled
     }
 
-    /// Makes sure that a master is not started with a program that is too old for the cluster.
+    /// Upgrades a master whose program is too old for the cluster. In half of the runs, new machines are forgotten.
     pub(super) fn fit_program(&mut self, at: usize) {
         let (level, master) = (self.levels.level, &mut self.masters[at]);
-        if master.program < level {
+        let is_new = master.joins.is_some() && master.run == 0 && !self.levels.counted.contains(&at);
+        if master.program < level && !(is_new && self.plan.seed.is_multiple_of(2)) {
             self.marks.hit(SimMark::ProgramFitted);
             master.program = level;
         }

@@ -37,7 +37,7 @@ impl Job {
     /// When the last drain began that a task of this service has to follow.
     pub(super) fn drained_since(&self, fleet: &Failover) -> Option<Time> {
         let file = &self.status.file;
-        if !(file.is_service && file.is_applied && self.should_run()) || file.is_system {
+        if !(file.is_service && self.should_run()) || file.is_system {
             return None;
         }
         self.tasks.values().filter_map(|task| emptied_since(fleet, task.status.executor)).max()
@@ -111,8 +111,10 @@ impl Jobs {
 
             let executors = job.tasks.values().map(|task| fleet.calm_of(judge, task.status.executor));
             let calm = executors.fold(ready_since, Time::max);
-            let since = drained_since.max(job.progressed_at).max(job.reconfigured_at);
-            let due = (since, Duration::from_millis(file.update.healthy_for_ms));
+            let unchanged_since = job.progressed_at.max(job.reconfigured_at).max(judge.calm.of_masters());
+            let settled_at =
+                unchanged_since + judge.longest(Duration::from_millis(file.update.healthy_for_ms));
+            let due = (drained_since.max(settled_at), Duration::ZERO);
             judge.check_deadline(Promise::DrainKind, calm, due, || {
                 format!("job {id} is healthy, and none of its tasks leaves a drained executor")
             });
@@ -130,7 +132,7 @@ impl Jobs {
         let comes_first = |other: &Job| other.status.file.drain_order < job.status.file.drain_order;
 
         all_serve
-            && job.level >= V2_LEVEL
+            && (job.level >= V2_LEVEL || !job.status.file.is_applied)
             && job.status.rollout == RolloutKind::Unspecified
             && !others.any(|other| self.jobs.get(&other.task.job).is_some_and(comes_first))
     }

@@ -1,7 +1,7 @@
 //! Features that only change settings and hardware, often to an extreme.
 
 use super::{Draft, draft::OPERATOR};
-use crate::plan::{FlowPlan, LogPlan};
+use crate::plan::{FlowPlan, LogPlan, Operation};
 use quorate_core::limits;
 
 pub(super) fn distant_network(draft: &mut Draft) {
@@ -158,5 +158,14 @@ fn window(draft: &Draft) -> FlowPlan {
         inflight_messages: limit(1, most.inflight_messages, &[1, 2, 2, 5]),
         inflight_bytes: limit(entries * ENTRY, most.inflight_bytes, &[1, 400, 5_000]),
         snapshot_chunk_bytes: limit(chunk, most.snapshot_chunk_bytes, &[0, 0, 1_000, 5_000, 60_000]),
+    }
+}
+
+/// Removes the leadership transfers and the later faults of all other features, because deadlines count only in calm periods.
+pub(super) fn long_calm(draft: &mut Draft) {
+    let calm_ms = draft.range(0, draft.plan.duration_ms / 2);
+    draft.plan.faults.retain(|fault| fault.at_ms + fault.for_ms < calm_ms);
+    for client in &mut draft.plan.clients {
+        client.operations.retain(|it| !matches!(it.operation, Operation::TransferLeader { .. }));
     }
 }

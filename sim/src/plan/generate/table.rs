@@ -117,7 +117,7 @@ pub(super) const FEATURES: &[Feature] = &[
     failover("missed-replacement",[ 30,  30], members::missed_replacement).owns(MEMBERS),
     failover("unheard-directories",[25,   0], members::unheard_directories).masters(5, 5).owns(MEMBERS),
     failover("missed-removal",    [ 20,   0], members::missed_removal).owns(MEMBERS),
-    failover("priorities",        [ 85,  10], leaders::priorities).owns(MEMBERS),
+    failover("priorities",        [110,  10], leaders::priorities).owns(MEMBERS),
     failover("lagging-successor", [ 20,  10], leaders::lagging_successor).owns(MEMBERS),
     fault("joining-masters",      [  0, 250], members::joining_masters).clients(1).masters(1, 5).owns(MEMBERS),
     failover("moves",             [  0, 150], members::moves).lasts(5_000).owns(MEMBERS),
@@ -137,7 +137,7 @@ pub(super) const FEATURES: &[Feature] = &[
     failover("deposed-leaders",   [ 20,  10], reads::deposed_leaders).with(&["read-lease"]),
     failover("first-reads",       [ 12,  10], reads::first_reads),
     failover("lease-promises",    [ 30,  20], reads::read_leases),
-    failover("snapshot-transfers",[ 60,  40], disks::snapshot_transfers).with(&["small-windows"]),
+    failover("snapshot-transfers",[135,  40], disks::snapshot_transfers).with(&["small-windows"]),
     failover("overtaken-loads",   [ 28,  10], disks::overtaken_loads),
     fault("split-writes",         [ 45,  20], disks::split_writes),
     failover("rotten-log",        [155, 130], disks::rotten_log).avoids(MEMBERS),
@@ -166,6 +166,7 @@ pub(super) const FEATURES: &[Feature] = &[
     // These depend on the speed of the cluster, and on the number of its masters.
     option("short-sessions",      [ 40,  50], options::short_sessions).has(EXECUTORS),
     option("small-windows",       [100, 200], options::small_windows).has(SLOWS),
+    option("long-calm",           [ 80,   0], options::long_calm).avoids(SLOWS | MEMBERS).with(&["keys", "any-jobs", "steady-service", "drains"]),
 
     // Their promises hold for the default settings and for no other faults.
     failover("slow-hardware",     [ 28,   0], hardware::slow_hardware).avoids(ANYTHING),

@@ -2,8 +2,8 @@
 //! because a guard outlives its agent.
 
 use crate::{
-    common::random::{Purpose, again, within},
-    machines::{executor::Process, process_options::Hosted},
+    common::random::{Purpose, within},
+    machines::executor::Process,
     oracle::{Invariant, processes::ProcessReport, results::Claim},
     plan::Behaviour,
     stack::{MILLISECOND, Simulation, World},
@@ -87,21 +87,9 @@ impl Simulation {
         world.tell_executor(place, "spawn", || format!("{attempt} until {deadline:?}"));
         world.serial += 1;
         let serial = world.serial;
-        let job = attempt.task.job.as_str().bytes().fold(0, |hash, byte| again(hash, u64::from(byte)));
-        let luck = world.draw(Purpose::Process, &[job, u64::from(attempt.task.number), attempt.epoch.0]);
-        let behaviour = Behaviour::of(&specification.argv, luck);
-        let hosted = Hosted::of(&specification, attempt.task.number);
-        let process = Process {
-            attempt,
-            run: world.executors[place].run,
-            up: false,
-            killed: false,
-            asked: false,
-            deadline,
-            behaviour,
-            hosted,
-        };
-        let starts = world.time() + within(again(luck, 4), 1, 20) * MILLISECOND;
+        let (process, start_ms) =
+            Process::new(world.plan.seed, attempt, &specification, world.executors[place].run, deadline);
+        let starts = world.time() + start_ms * MILLISECOND;
         let running = Running {
             machine: place,
             process,

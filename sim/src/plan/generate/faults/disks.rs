@@ -33,9 +33,9 @@ pub(crate) fn snapshot_transfers(draft: &mut Draft) {
         let back_ms = at_ms + draft.range(700, 1_400);
         draft.fault(at_ms, back_ms - at_ms, if draft.percent(70) { isolated(master) } else { deaf(master) });
 
-        match draft.pick(&troubles) {
+        match if draft.percent(30) { 1 } else { draft.pick(&troubles) } {
             0 => draft.fault(back_ms + draft.range(20, 300), draft.range(10, 60), Crash { master }),
-            1 => draft.fault(back_ms - 100, 500, FullDisk { master }),
+            1 => draft.fault(back_ms - 100, 900, FullDisk { master }),
             2 => draft.fault(back_ms - 100, draft.range(200, 900), ReadError { master: draft.master() }),
             // It saves the snapshot of a new leader, and loses power before the new term is in its log.
             3 => {

@@ -20,9 +20,10 @@ pub(crate) fn old_programs(draft: &mut Draft) {
     draft.plan.masters.programs.fill(level);
 }
 
-/// All masters run the next program, so that everything else uses its formats.
+/// The founders run the next program, so that everything else uses its formats. A machine that joins is too old at first.
 pub(crate) fn next_programs(draft: &mut Draft) {
-    draft.plan.masters.programs.fill(FEATURE_LEVEL);
+    let founders = draft.plan.masters.founding();
+    draft.plan.masters.programs[..founders].fill(FEATURE_LEVEL);
 }
 
 /// Upgrades one master after the other. The level may then be held, the programs downgraded, and upgraded again.

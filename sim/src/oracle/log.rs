@@ -205,8 +205,8 @@ pub(crate) fn is_bounded_behind(
     let (between, held) = node.log_bounds();
 
     let first = raft.first_index().max(saving.next()).0;
-    // Uncommitted entries are not in any snapshot.
-    let last = raft.commit().0;
+    // Entries that are not applied yet are not in any snapshot.
+    let last = node.state().index().0;
     let kept = last.saturating_sub(first);
     let most = plan.trailing_entries + LOG_SNAPSHOTS * plan.snapshot_entries + LOG_SLACK;
     let held = raft.log_bytes() <= held;

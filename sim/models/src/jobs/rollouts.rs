@@ -40,7 +40,9 @@ impl Jobs {
         let version = job.status.version;
         if is_ordered && matches!(request, Some(Accepted::Control { version: 0, .. })) {
             let expected = job.good_versions[usize::from(before.rollout != RolloutKind::Change)];
-            judge.check(Promise::RollbackJustified, version == expected, || {
+            // A second rollback during the first may also choose the last version that was complete.
+            let is_repeated = before.rollout == RolloutKind::Replacement && version == job.good_versions[0];
+            judge.check(Promise::RollbackJustified, version == expected || is_repeated, || {
                 format!("job {id} is rolled back to version {version}, instead of {expected}")
             });
         }

@@ -1,9 +1,5 @@
 //! `cargo sim marks`: what it counts, how it prints, and how it ends.
 
-use quorate_sim::{
-    plan::{Limits, generate},
-    run::run_plan,
-};
 use std::process::{Command, Output};
 
 fn marks(seeds: &str, args: &[&str]) -> Output {
@@ -25,10 +21,11 @@ fn the_table_lists_what_no_seed_reached_first_and_ends_with_1() {
     assert!(reached > 50 && rows.len() >= 150, "{reached} of {}", rows.len());
     assert!(table["swarm"].is_array());
     // Each mark comes with a seed that reaches it.
-    let limits = Limits { duration_min_ms: 3_000, duration_max_ms: 5_000, faults: true };
     let rare = rows.iter().find(|row| row["seeds"] == 1).unwrap();
-    let again = run_plan(&generate(rare["seed"].as_u64().unwrap(), &limits), true, None);
-    assert!(again.marks.contains_key(rare["mark"].as_str().unwrap()), "{rare}");
+    let again = marks(&rare["seed"].to_string(), &["-o", "json"]);
+    let again: serde_json::Value = serde_json::from_slice(&again.stdout).unwrap();
+    let row = again["marks"].as_array().unwrap().iter().find(|row| row["mark"] == rare["mark"]).unwrap();
+    assert_eq!(row["hits"], rare["hits"], "{rare}");
 }
 
 #[test]

@@ -141,7 +141,7 @@ pub(super) const FEATURES: &[Feature] = &[
     failover("overtaken-loads",   [ 28,  10], disks::overtaken_loads),
     fault("split-writes",         [ 45,  20], disks::split_writes),
     failover("rotten-log",        [240, 130], disks::rotten_log).avoids(MEMBERS),
-    fault("full-disks",           [ 10,  80], disks::full_disks),
+    fault("full-disks",           [ 20,  80], disks::full_disks),
     fault("space-alarms",         [ 45,  40], disks::space_alarms).has(EXECUTORS).owns(MEMBERS).with(&["etcd", "upgrades"]),
     failover("differing-states",  [ 45,  20], disks::differing_states),
     fault("executor-failures",    [ 50, 100], executors::failures),

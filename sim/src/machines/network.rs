@@ -244,17 +244,7 @@ mod tests {
     const KIND: MessageKind = MessageKind::Append;
 
     fn plan() -> NetworkPlan {
-        NetworkPlan {
-            latency_min_us: 100,
-            latency_max_us: 5_000,
-            tail_ppm: 0,
-            tail_us: 0,
-            loss_ppm: 100_000,
-            duplicate_ppm: 100_000,
-            reorder_ppm: 0,
-            call_ppm: 0,
-            call_late_ms: 0,
-        }
+        NetworkPlan { loss_ppm: 100_000, duplicate_ppm: 100_000, ..NetworkPlan::reliable(100, 5_000) }
     }
 
     #[test]

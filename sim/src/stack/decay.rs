@@ -56,6 +56,10 @@ impl World {
         };
         let corrupted = match draws.range(0, 2) {
             0 => disk.truncate(&name, from),
+            // The same bytes again would leave this batch intact, and the later ones would vanish without a trace.
+            fill if disk.read(&name, from, 1).is_ok_and(|old| old == [(fill - 1) as u8]) => {
+                disk.truncate(&name, from)
+            }
             fill => disk.write_at(&name, from, &vec![(fill - 1) as u8; (end - from) as usize]),
         };
         if corrupted.and_then(|()| disk.sync(&name)).is_ok() {

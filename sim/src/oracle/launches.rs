@@ -254,7 +254,11 @@ impl Launches {
         let Some((of, run)) = job(state, of).zip(job(state, run)) else { return };
         let Some(template) = self.template(state, of, of.progress().version) else { return };
 
-        let mut derived = template.derive(&of.id, &run.id);
+        // A job without a schedule is copied, so a copy of a JobMaster is a JobMaster and not a worker.
+        let mut derived = match of.options().schedule {
+            Some(_) => template.derive(&of.id, &run.id),
+            None => Template::clone(&template),
+        };
         for variable in &mut derived.specification.environment {
             parameters
                 .iter()

@@ -29,7 +29,7 @@ pub struct Setup {
     pub machines: Vec<Machine>,
     /// They are set before the jobs are applied.
     pub projects: Vec<Project>,
-    /// They are applied in this order.
+    /// They are applied in this order. Those that change or preempt a job of a real cluster are applied when a story begins.
     pub jobs: Vec<Job>,
     /// The loaded collections of a vector database.
     pub collections: Vec<Collection>,

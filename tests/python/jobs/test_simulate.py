@@ -284,3 +284,37 @@ def test_what_is_wrong_with_a_cluster_stays_so():
         report = fleet.json("simulate --cluster --duration 1s")
         assert (course(report), course(report, "broken"), report["drain_deadline_ms"]) == ([2, 2, 2], [0, 0, 0], None)
         has(" ".join(report["assumed"]), "The tasks of broken fail in the cluster")
+
+
+def test_a_job_file_that_changes_or_preempts_a_real_job_is_judged():
+    api = {**WEB, "id": "api", "tasks": 1, "project": "low", "update": {"healthy_for": "10ms"}}
+    with started() as fleet:
+        fleet.agent("only")
+        fleet("project set low --priority -1 --preemptible=true")
+        fleet.apply(**api)
+        fleet.apply("", id="once", command="sleep 1000")
+        fleet("snapshot save backup")
+
+        for origin in ("--cluster", "--endpoints", fleet.endpoints), ("--backup=backup",):
+
+            def judged(job, *flags, code=0, origin=origin):
+                return simulate(*origin, file("given.json", job), "--expect=api keeps 1", *flags, code=code)
+
+            assert judged(api)["events"] == []
+            assert course(judged({**api, "tasks": 2}), "api") == [1, 1, 2]
+
+            changed = judged({**api, "command": "other"}, code=1)
+            assert course(changed, "api") == [1, 0, 1]
+            has(changed["events"][0]["text"], "the file of api differs")
+
+            assert course(judged(WEB)) == [2, 2, 2]
+            greedy = judged({**WEB, "tasks": 7}, "--expect=web does not wait", code=1)
+            assert [(it["job"], it["by"]) for it in greedy["preempted"]] == [("api", "web")]
+            assert course(greedy, "api") == [1, 0, 0]
+
+        # The shrunk scenario does not repeat the change, which comes from the arguments.
+        change = ("--backup=backup", file("given.json", {**api, "command": "other"}))
+        simulate(*change, "--seeds=2", "--budget=masters away 1s", "--expect=api keeps 1", "--save=miss.toml", code=1)
+        assert course(simulate(*change, "--story=miss.toml", code=1), "api") == [1, 0, 1]
+
+        has(fleet(f"simulate --cluster {file('once.json', {'id': 'once', 'command': 'other'})}", code=2), "job once differs")

@@ -35,7 +35,7 @@ The exit code is 1 if any expectation is not met.";
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES, group(ArgGroup::new("machines").args(["fleet", "backup", "cluster"]).multiple(true).required(true)))]
 pub(crate) struct SimulateArgs {
-    /// Job files, or directories of job files, to run before the scenario starts
+    /// Job files, or directories of job files, to run before the scenario starts. With --cluster or --backup, a file that changes an existing job is applied when the scenario starts
     #[arg(value_name = "JOBS", help_heading = BEGINNING)]
     pub(super) jobs: Vec<PathBuf>,
     /// Fleet file that describes the machines, projects and task timings

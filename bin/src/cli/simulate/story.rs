@@ -194,9 +194,10 @@ impl Draft {
     }
 }
 
-/// The jobs of a cluster, and those that events apply.
+/// The jobs of a cluster, and those that its setup or events apply.
 pub(super) fn job_ids<'a>(cluster: &'a Cluster, events: &'a [Event]) -> BTreeSet<&'a str> {
-    let applied = events.iter().flat_map(|event| event.jobs.iter()).map(|job| job.id.as_str());
+    let applied = events.iter().flat_map(|event| event.jobs.iter());
+    let applied = applied.chain(&cluster.setup().jobs).map(|job| job.id.as_str());
     cluster.state().jobs().map(|(id, _)| id.as_str()).chain(applied).collect()
 }
 

@@ -33,6 +33,7 @@ impl Cluster {
         let mut cluster = self.clone();
         cluster.begin_recording();
         cluster.begin_batch_work();
+        cluster.apply_changes()?;
 
         let end = story.duration.map(|duration| self.now.time + duration);
         cluster.play_events(story, end.unwrap_or(Time::FAR), &progress)?;

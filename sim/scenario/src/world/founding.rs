@@ -6,7 +6,6 @@ use crate::{
     master::LoneMaster,
     outcome::Outcome,
     setup::{Machine, Project, Setup},
-    story::Story,
 };
 use quorate_core::{
     Input,
@@ -32,10 +31,13 @@ const ELECTION: Duration = Duration::from_secs(2);
 impl Cluster {
     /// Starts the machines, applies the jobs, and waits until nothing changes any more. `progress` learns the simulated time.
     ///
+    /// A job that changes a job of a real cluster, or preempts one, is instead applied at the beginning of each story.
+    ///
     /// # Errors
     /// The cluster refuses a part of the setup, which the message names.
     pub fn new(mut setup: Setup, progress: impl Fn(Duration)) -> Result<Self, String> {
         let machines = mem::take(&mut setup.machines);
+        let has_origin = setup.origin.is_some();
         let mut cluster = Self::without_machines(setup);
         cluster.exchange();
         cluster.adopt_origin();
@@ -45,9 +47,11 @@ impl Cluster {
         cluster.start_fleet(machines)?;
 
         let setup = Arc::clone(&cluster.setup);
-        cluster.apply(&setup.jobs)?;
-        cluster.busy_for(Duration::ZERO);
-        cluster.run_to_rest(cluster.now.time + Story::PATIENCE, &progress);
+        if has_origin && !setup.jobs.is_empty() {
+            cluster.warm_up_origin(&setup.jobs, &progress)?;
+        } else {
+            cluster.warm_up(&setup.jobs, &progress)?;
+        }
         Ok(cluster)
     }
 
@@ -78,6 +82,7 @@ impl Cluster {
             applied: BTreeMap::new(),
             failing: BTreeSet::new(),
             awaited: BTreeSet::new(),
+            changes: Arc::default(),
             begun: None,
             busy_until: now.time,
             healthy: HealthyProcesses::default(),

@@ -1,6 +1,7 @@
 //! A simulated cluster, and its event loop.
 
 mod catalog;
+mod changes;
 mod events;
 mod executors;
 mod founding;
@@ -18,6 +19,7 @@ use crate::{
     outcome::{Gauge, Outcome},
     setup::{Machine, Setup},
 };
+use changes::Changes;
 use executors::Executor;
 use participants::Participant;
 use quorate_core::{
@@ -68,6 +70,7 @@ pub struct Cluster {
     failing: BTreeSet<(String, u32)>,
     /// The jobs that others wait for.
     awaited: BTreeSet<String>,
+    changes: Arc<Changes>,
 
     /// When the story has begun; `None` while the cluster is set up.
     begun: Option<Time>,

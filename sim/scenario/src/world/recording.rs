@@ -24,6 +24,8 @@ impl Cluster {
     pub(super) fn begin_recording(&mut self) {
         self.begun = Some(self.now.time);
         self.noted = self.state().index().0;
+        // The preemptions of the warm-up are not part of the story.
+        self.outcome.preempted.clear();
 
         self.touched = self.state().jobs().map(|(id, _)| id.clone()).collect();
         self.holdings = self.count_holdings();
@@ -39,15 +41,12 @@ impl Cluster {
     }
 
     pub(super) fn note_preemption(&mut self, victim: &TaskKey, by: &TaskKey) {
-        if self.begun.is_some() {
-            let job = victim.job.to_string();
-            self.outcome.preempted.push(Preemption {
-                at: self.elapsed(),
-                job,
-                task: victim.number,
-                by: by.job.to_string(),
-            });
-        }
+        self.outcome.preempted.push(Preemption {
+            at: self.elapsed(),
+            job: victim.job.to_string(),
+            task: victim.number,
+            by: by.job.to_string(),
+        });
     }
 
     /// A change that finds no room goes back at its deadline. Nothing waits after that, so the reason is kept now.

@@ -10,9 +10,9 @@ use std::time::Duration;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Bound {
-    /// So many tasks are healthy at all times.
+    /// So many tasks serve at all times.
     Keeps(u32),
-    /// All tasks are healthy at the end.
+    /// All tasks serve at the end.
     #[default]
     Whole,
     /// The same, and it never takes longer than this to get there.

@@ -19,7 +19,7 @@ mod world;
 pub use expectation::{Bound, Expectation};
 pub use healthy::HealthyProcesses;
 pub use master::LoneMaster;
-pub use outcome::{Gauge, Note, Outcome, Placement, Point, Preemption, Waiting, seconds};
+pub use outcome::{DeadEntries, Gauge, Note, Outcome, Placement, Point, Preemption, Waiting, seconds};
 pub use search::{Allowance, Findings, Search};
 pub use setup::{Collection, Job, Machine, Project, Setup, Times};
 pub use story::{Action, Event, Story};

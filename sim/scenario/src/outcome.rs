@@ -45,7 +45,7 @@ pub struct Note {
     pub text: String,
 }
 
-/// The healthy tasks of a service over time; or the channels, segments or sources that are served.
+/// The tasks of a service that serve clients, over time; or the channels, segments or sources that are served.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Gauge {
@@ -55,6 +55,20 @@ pub struct Gauge {
     pub points: Vec<Point>,
     /// The story has created the service.
     pub is_new: bool,
+    /// The periods in which service discovery lists tasks that do not accept requests, in order.
+    pub dead_entries: Vec<DeadEntries>,
+}
+
+/// A period in which service discovery sends clients to tasks that are dead, still starting or unreachable.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DeadEntries {
+    /// When it begins.
+    pub from: Duration,
+    /// When the number changes, or the story ends.
+    pub until: Duration,
+    /// How many such tasks are listed.
+    pub tasks: u32,
 }
 
 /// A value of a [`Gauge`].
@@ -93,6 +107,12 @@ impl Gauge {
     #[must_use]
     pub fn fewest(&self) -> u32 {
         self.judged().iter().map(|point| point.healthy).min().expect("the highest point is judged")
+    }
+
+    /// The total time in which service discovery lists at least one task that does not accept requests.
+    #[must_use]
+    pub fn dead_listed(&self) -> Duration {
+        self.dead_entries.iter().map(|period| period.until - period.from).sum()
     }
 
     /// The longest time that it took to be whole again; `None` if it is not at the end.

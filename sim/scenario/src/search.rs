@@ -145,7 +145,9 @@ impl Search {
                     _ => up_to(&mut rng, window),
                 };
                 // A short break can do other harm than a long one, so half of them end early.
-                if matches!(event.action, Action::Cut | Action::MastersAway) && rng.range(0, 1) == 0 {
+                if matches!(event.action, Action::Cut | Action::Isolate | Action::MastersAway)
+                    && rng.range(0, 1) == 0
+                {
                     event.lasts = event.lasts.map(|most| most - up_to(&mut rng, most * 9 / 10));
                 }
                 events.push(event);

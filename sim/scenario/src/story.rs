@@ -25,7 +25,7 @@ pub enum Action {
     /// Machines die with all their processes.
     #[default]
     Lose,
-    /// Machines run on, but do not reach the masters.
+    /// Machines run on and serve their clients, but do not reach the masters.
     Cut,
     /// An operator drains machines.
     Drain,
@@ -39,6 +39,8 @@ pub enum Action {
     ApplyFailing,
     /// A scheduled job is run now.
     Run,
+    /// Machines run on, but reach neither the masters nor their clients.
+    Isolate,
 }
 
 /// One thing that happens.
@@ -75,6 +77,7 @@ impl Event {
         match self.action {
             Action::Lose => format!("{machines} lost"),
             Action::Cut => format!("{machines} cut off"),
+            Action::Isolate => format!("{machines} isolated"),
             Action::Drain => format!("{machines} drained"),
             Action::Add => format!("{machines} added"),
             Action::MastersAway => "the masters are away".to_owned(),

@@ -23,7 +23,7 @@ A fleet file describes the machines in TOML, YAML or JSON. For example:
 MACHINES is a comma-separated list of machine names, or of label constraints as in a job file.
 
 Examples:
-  Check that the service web keeps two healthy tasks if a zone is lost:
+  Check that the service web keeps two serving tasks if a zone is lost:
     quorate simulate jobs/ --fleet fleet.toml --lose zone=a --expect 'web keeps 2'
   Preview the effect of a drain on the running cluster:
     quorate simulate --cluster --drain node-3
@@ -51,9 +51,12 @@ pub(crate) struct SimulateArgs {
     /// Crash these machines
     #[arg(long, value_name = "MACHINES", help_heading = EVENTS)]
     lose: Vec<String>,
-    /// Disconnect these machines from the masters, while they keep running
+    /// Disconnect these machines from the masters, while they keep running and clients can still reach them
     #[arg(long, value_name = "MACHINES", help_heading = EVENTS)]
     cut: Vec<String>,
+    /// Disconnect these machines from both the masters and the clients, while they keep running
+    #[arg(long, value_name = "MACHINES", help_heading = EVENTS)]
+    isolate: Vec<String>,
     /// Drain these machines
     #[arg(long, value_name = "MACHINES", help_heading = EVENTS)]
     drain: Vec<String>,
@@ -79,7 +82,7 @@ pub(crate) struct SimulateArgs {
     #[arg(long, value_name = "DURATION", value_parser = parse_time, help_heading = EVENTS)]
     pub(super) duration: Option<Duration>,
 
-    /// Expectation to check. 'web keeps 2' means that the service web always has two healthy tasks. '* is whole within 30s' means that every service is fully healthy again within 30s of a disruption. Other examples are 'nothing is preempted' and 'nothing waits'. Can be
+    /// Expectation to check. 'web keeps 2' means that the service web always has two tasks that serve clients. '* is whole within 30s' means that every service has all its tasks serving again within 30s of a disruption. Other examples are 'nothing is preempted' and 'nothing waits'. Can be
     /// repeated
     #[arg(long, value_name = "PHRASE", help_heading = JUDGING)]
     pub(super) expect: Vec<String>,
@@ -94,7 +97,7 @@ pub(crate) struct SimulateArgs {
     /// Save the shortest scenario that fails an expectation, so that you can replay it with --story
     #[arg(long, value_name = "FILE", requires = "seeds", help_heading = REPORTS)]
     pub(super) save: Option<PathBuf>,
-    /// Write an HTML report that plots the number of healthy tasks over time
+    /// Write an HTML report that plots the number of serving tasks over time
     #[arg(long, value_name = "FILE", help_heading = REPORTS)]
     pub(super) html: Option<PathBuf>,
     /// Write a JUnit XML report with one test case for each expectation
@@ -108,11 +111,12 @@ impl SimulateArgs {
     }
 
     /// The events of the flags, in the order in which they happen.
-    pub(super) fn events(&self) -> [(Action, &[String]); 8] {
+    pub(super) fn events(&self) -> [(Action, &[String]); 9] {
         [
             (Action::Add, &self.add),
             (Action::Lose, &self.lose),
             (Action::Cut, &self.cut),
+            (Action::Isolate, &self.isolate),
             (Action::Drain, &self.drain),
             (Action::Apply, &self.apply),
             (Action::ApplyFailing, &self.apply_failing),

@@ -39,6 +39,10 @@ fn service(gauge: &Gauge) -> Value {
         "fewest": gauge.fewest(),
         "after": gauge.last().healthy,
         "whole_after_ms": gauge.whole_after().map(milliseconds),
+        "dead_listed_ms": milliseconds(gauge.dead_listed()),
+        "dead_entries": each(&gauge.dead_entries, |it| {
+            json!({ "from_ms": milliseconds(it.from), "until_ms": milliseconds(it.until), "tasks": it.tasks })
+        }),
         "points": each(&gauge.points, |it| json!({ "at_ms": milliseconds(it.at), "healthy": it.healthy, "wanted": it.wanted })),
     })
 }

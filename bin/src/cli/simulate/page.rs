@@ -1,6 +1,6 @@
 //! A report as one HTML page that needs nothing else, and has no script.
 
-use super::report::{FEWEST, NOTES, PREEMPTED, Report, SERVICES, VERDICTS, WAITING, counted};
+use super::report::{DEAD_ENTRIES, FEWEST, NOTES, PREEMPTED, Report, SERVICES, VERDICTS, WAITING, counted};
 use quorate_scenario::{Gauge, Outcome, Point, seconds};
 use std::time::Duration;
 
@@ -31,6 +31,7 @@ pub(super) fn of(report: &Report<'_>) -> String {
         plots(&report.outcome),
         table(NOTES, report.notes()),
         table(SERVICES, report.services()),
+        table(DEAD_ENTRIES, report.dead_entries()),
         table(PREEMPTED, report.preempted()),
         table(WAITING, report.waiting()),
         table(FEWEST, report.fewest_in_search()),
@@ -86,8 +87,8 @@ fn plots(outcome: &Outcome) -> String {
     let cut = if gauges.len() > PLOTS { format!(" The worst {PLOTS} are plotted.") } else { String::new() };
 
     format!(
-        "<h2>Healthy tasks over time</h2>\n\
-         <p>The solid line is what is healthy, and the dashed one what is wanted. Dotted lines mark the story's events.{cut}</p>\n\
+        "<h2>Serving tasks over time</h2>\n\
+         <p>The solid line is what serves clients, and the dashed one what is wanted. Dotted lines mark the story's events.{cut}</p>\n\
          <div class=\"plots\">\n{figures}</div>\n"
     )
 }

@@ -123,7 +123,7 @@ pub(super) fn allowance(text: &str, machines: &[Machine]) -> Result<Allowance, S
     let lower = text.to_lowercase();
     let wrong = || {
         format!(
-            "`{text}` is no budget: write `lose 2 machines`, `cut 1 zone for 30s`, `drain 1 rack` or `masters away 10s`"
+            "`{text}` is no budget: write `lose 2 machines`, `cut 1 zone for 30s`, `isolate 1 rack`, `drain 1 rack` or `masters away 10s`"
         )
     };
 
@@ -141,6 +141,7 @@ pub(super) fn allowance(text: &str, machines: &[Machine]) -> Result<Allowance, S
     let action = match *verb {
         "lose" => Action::Lose,
         "cut" => Action::Cut,
+        "isolate" => Action::Isolate,
         "drain" => Action::Drain,
         _ => return Err(wrong()),
     };

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 const JOB_NOTES: usize = 20;
 
 pub(super) const SERVICES: [&str; 6] = ["SERVICE", "WANTED", "BEFORE", "FEWEST", "AFTER", "WHOLE AGAIN"];
+pub(super) const DEAD_ENTRIES: [&str; 4] = ["DEAD IN DISCOVERY", "MOST TASKS", "FIRST AT", "TOTAL TIME"];
 pub(super) const PREEMPTED: [&str; 4] = ["PREEMPTED", "TASKS", "BY", "FIRST AT"];
 pub(super) const WAITING: [&str; 3] = ["WAITING", "TASKS", "WHY"];
 pub(super) const NOTES: [&str; 2] = ["AT", "WHAT HAPPENS"];
@@ -131,6 +132,15 @@ impl<'a> Report<'a> {
         self.outcome.gauges.iter().map(row).collect()
     }
 
+    pub(super) fn dead_entries(&self) -> Vec<[String; 4]> {
+        let row = |gauge: &Gauge| {
+            let first = gauge.dead_entries.first()?.from;
+            let most = gauge.dead_entries.iter().map(|period| period.tasks).max()?;
+            Some([gauge.name.clone(), most.to_string(), seconds(first), seconds(gauge.dead_listed())])
+        };
+        self.outcome.gauges.iter().filter_map(row).collect()
+    }
+
     pub(super) fn preempted(&self) -> Vec<[String; 4]> {
         let mut pairs = BTreeMap::new();
         for victim in &self.outcome.preempted {
@@ -187,6 +197,12 @@ impl<'a> Report<'a> {
                 .failing_services()
                 .map(|job| format!("The tasks of {job} fail in the cluster, and go on failing.")),
         );
+        if !self.outcome.gauges.is_empty() {
+            all.push(
+                "Clients reach every machine that is neither lost nor isolated, and follow service discovery at once."
+                    .to_owned(),
+            );
+        }
         if self.outcome.gauges.iter().any(|gauge| gauge.name == "@segments") {
             all.push(format!("A query node loads one segment in {}.", format_duration(setup.load)));
             all.push(

@@ -21,9 +21,10 @@ use serde_json::{Map, Value, json};
 use std::{collections::BTreeSet, path::Path, time::Duration};
 
 /// The keys of the events. Their flags have `-` for `_`.
-const ACTIONS: [(&str, Action); 8] = [
+const ACTIONS: [(&str, Action); 9] = [
     ("lose", Action::Lose),
     ("cut", Action::Cut),
+    ("isolate", Action::Isolate),
     ("drain", Action::Drain),
     ("add", Action::Add),
     ("masters_away", Action::MastersAway),
@@ -134,7 +135,9 @@ impl Draft {
             let stays_off = |at: &usize| {
                 cluster.machines()[*at].is_spare && !additions.clone().any(|it| it.machines.contains(at))
             };
-            if matches!(event.action, Action::Lose | Action::Cut) && event.machines.iter().all(stays_off) {
+            if matches!(event.action, Action::Lose | Action::Cut | Action::Isolate)
+                && event.machines.iter().all(stays_off)
+            {
                 return Err(format!("{}: {} is off: add it first", event.place, event.subject));
             }
 
@@ -213,20 +216,21 @@ fn event_of_file(item: &Field<'_>, keys: &Keys<'_>, path: &Path, cluster: &Clust
         item.fail(&format!("it must have exactly one of {}", ACTIONS.map(|(key, _)| key).join(", ")));
         return Event::default();
     };
-    if !matches!(action, Action::Lose | Action::Cut | Action::Drain) {
-        keys.refuse(&["for"], "only lose, cut and drain have it");
+    if !matches!(action, Action::Lose | Action::Cut | Action::Isolate | Action::Drain) {
+        keys.refuse(&["for"], "only lose, cut, isolate and drain have it");
     }
     if *action != Action::Drain {
         keys.refuse(&["deadline"], "only drain has it");
     }
 
     let made = |text: &str| event(*action, text, Some(path), cluster);
-    let mut event =
-        if field.is_list() && matches!(action, Action::Lose | Action::Cut | Action::Drain | Action::Add) {
-            made(&field.list(Field::text).join(",")).inspect_err(|why| field.fail(why)).unwrap_or_default()
-        } else {
-            field.parsed(made)
-        };
+    let mut event = if field.is_list()
+        && matches!(action, Action::Lose | Action::Cut | Action::Isolate | Action::Drain | Action::Add)
+    {
+        made(&field.list(Field::text).join(",")).inspect_err(|why| field.fail(why)).unwrap_or_default()
+    } else {
+        field.parsed(made)
+    };
 
     event.at = at;
     event.lasts = event.lasts.or(lasts);
@@ -240,7 +244,7 @@ fn event(action: Action, text: &str, beside: Option<&Path>, cluster: &Cluster) -
     let mut event = message!(Event { action: action, subject: text.to_owned() });
 
     match action {
-        Action::Lose | Action::Cut | Action::Drain | Action::Add => {
+        Action::Lose | Action::Cut | Action::Isolate | Action::Drain | Action::Add => {
             event.machines = phrases::select(text, cluster.machines())?;
         }
         Action::MastersAway => event.lasts = Some(parse_span(text)?),

@@ -1,6 +1,6 @@
 //! A report for the terminal.
 
-use super::report::{FEWEST, NOTES, PREEMPTED, Report, SERVICES, VERDICTS, WAITING};
+use super::report::{DEAD_ENTRIES, FEWEST, NOTES, PREEMPTED, Report, SERVICES, VERDICTS, WAITING};
 use crate::output::{Table, harmless};
 use std::path::Path;
 
@@ -18,6 +18,7 @@ pub(super) fn of(report: &Report<'_>, saved: Option<&Path>) -> String {
         Some(report.summary()),
         table(NOTES, report.notes()),
         table(SERVICES, report.services()),
+        table(DEAD_ENTRIES, report.dead_entries()),
         table(PREEMPTED, report.preempted()),
         table(WAITING, report.waiting()),
         table(["ASSUMED"], assumed),

@@ -104,7 +104,8 @@ impl Cluster {
                 self.call(request)
                     .map_err(|refusal| format!("run {}: {}", event.subject, refusal.message))?;
             }
-            (Action::Lose | Action::Cut | Action::Drain, _) | (Action::Add, Edge::Begin) => {
+            (Action::Lose | Action::Cut | Action::Isolate | Action::Drain, _)
+            | (Action::Add, Edge::Begin) => {
                 for &host in &event.machines {
                     self.befall(host, event, edge)
                         .map_err(|why| format!("{}: {why}", self.machines()[host].name))?;
@@ -126,6 +127,7 @@ impl Cluster {
         match event.action {
             Action::Lose => host.losses = host.losses.saturating_add_signed(step),
             Action::Cut => host.cuts = host.cuts.saturating_add_signed(step),
+            Action::Isolate => host.isolations = host.isolations.saturating_add_signed(step),
             Action::Add => host.losses = 0,
             Action::Drain => {
                 host.drains = host.drains.saturating_add_signed(step);
@@ -141,6 +143,9 @@ impl Cluster {
         } else if was_lost {
             self.start_executor(at);
             self.exchange();
+        }
+        if event.action == Action::Isolate {
+            self.touch_machine(at);
         }
         self.await_leases(at);
 

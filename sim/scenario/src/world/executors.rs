@@ -121,6 +121,7 @@ impl Cluster {
             return self.set_timer(self.now.time + timeout, Timer::Unanswered { host, serial, key });
         }
 
+        self.touch_stopping_jobs(host);
         let at_master = RequestKey(self.next_number());
         self.asked.insert(at_master, (host, key));
         self.to_master.push(input(at_master));

@@ -90,6 +90,7 @@ impl Cluster {
             holdings_changed: false,
             holdings: Default::default(),
             gauges: BTreeMap::new(),
+            dead_entries: BTreeMap::new(),
             noted: 0,
             outcome: Outcome::default(),
         }

@@ -2,6 +2,7 @@
 
 mod catalog;
 mod changes;
+mod clients;
 mod events;
 mod executors;
 mod founding;
@@ -84,6 +85,8 @@ pub struct Cluster {
     /// The names of those three, and how many there are of each. No event changes that.
     holdings: [(&'static str, usize); 3],
     gauges: BTreeMap<String, Gauge>,
+    /// The services of which discovery lists dead tasks now: since when, and how many.
+    dead_entries: BTreeMap<JobId, (Duration, u32)>,
     /// The index of the last entry whose events of jobs are noted.
     noted: u64,
     outcome: Outcome,
@@ -94,6 +97,7 @@ pub struct Cluster {
 struct Host {
     losses: u32,
     cuts: u32,
+    isolations: u32,
     drains: u32,
     executor: Executor,
 }
@@ -151,7 +155,8 @@ impl Cluster {
     }
 
     fn reaches_masters(&self, host: usize) -> bool {
-        self.absences == 0 && self.hosts[host].losses == 0 && self.hosts[host].cuts == 0
+        let Host { losses, cuts, isolations, .. } = self.hosts[host];
+        self.absences == 0 && losses == 0 && cuts == 0 && isolations == 0
     }
 
     /// Lets time pass.

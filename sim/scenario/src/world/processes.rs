@@ -23,8 +23,16 @@ pub(super) struct Process {
     ready: Option<Time>,
     is_counted: bool,
     has_check: bool,
+    pub(super) has_named_ports: bool,
     is_batch: bool,
     pub(super) end: Option<(Time, Exit)>,
+}
+
+impl Process {
+    /// Whether it has started up, has passed its health check if it has one, and has not received SIGTERM.
+    pub(super) const fn is_healthy(&self) -> bool {
+        self.is_counted && self.ready.is_some()
+    }
 }
 
 impl Cluster {
@@ -47,6 +55,7 @@ impl Cluster {
             ready: (!fails).then_some(ready),
             is_counted: false,
             has_check: check.is_some(),
+            has_named_ports: !is_batch && self.has_named_ports(&attempt.task, version),
             is_batch,
             end: None,
         };

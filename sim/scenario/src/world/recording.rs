@@ -99,20 +99,22 @@ impl Cluster {
         }
 
         if is_running_service(job) || self.gauges.contains_key(id.as_str()) {
-            self.set_gauge(id.as_str(), self.healthy.tasks(id).count(), self.wanted(id, job));
+            let view = self.client_view(id);
+            self.set_gauge(id.as_str(), view.serving, self.wanted(id, job));
+            self.set_dead_entries(id, view.dead_entries);
         }
     }
 
-    /// A system job wants no task on a machine that is lost or drained, although the masters may still list one.
+    /// A system job wants no task on a machine that is lost, isolated or drained, although the masters may still list one.
     fn wanted(&self, id: &JobId, job: &pb::Job) -> usize {
         if !job.specification().is_system() {
             return job.specification().tasks as usize;
         }
 
         let is_in_service = |executor: &ExecutorId| {
-            let host = self.by_executor.get(executor).map(|at| &self.hosts[*at]);
-            host.is_some_and(|host| {
-                host.losses == 0 && host.drains == 0 && host.executor.id == Some(*executor)
+            self.by_executor.get(executor).is_some_and(|&at| {
+                let host = &self.hosts[at];
+                self.reaches_clients(at) && host.drains == 0 && host.executor.id == Some(*executor)
             })
         };
         self.state()
@@ -133,15 +135,18 @@ impl Cluster {
         self.state().jobs().map(|(_, job)| job).filter(is_behind).map(|job| job.id.clone()).collect()
     }
 
-    /// Counts what processes hold that have a lease.
+    /// Counts what processes hold that have a lease and can be reached.
     fn sample_holdings(&mut self) {
-        let leased = self.participants.iter().filter(|participant| participant.leased_until > self.now.time);
+        let leased = self
+            .participants
+            .iter()
+            .filter(|it| it.leased_until > self.now.time && self.reaches_clients(it.host));
         let channels =
             leased.clone().flat_map(|writer| &writer.channels).map(|owned| (owned.collection, owned.channel));
         let served = [
             BTreeSet::from_iter(channels).len(),
             BTreeSet::from_iter(leased.flat_map(|node| &node.segments)).len(),
-            self.workers.iter().filter(|worker| worker.source.is_some()).count(),
+            self.workers.iter().filter(|it| it.source.is_some() && self.reaches_clients(it.host)).count(),
         ];
 
         for ((name, wanted), healthy) in
@@ -174,13 +179,20 @@ impl Cluster {
             Some(gauge) if (Point { at: point.at, ..gauge.last() }) == point => {}
             Some(gauge) => gauge.points.push(point),
             None => {
-                let gauge = Gauge { name: name.to_owned(), points: vec![point], is_new: true };
+                let gauge = Gauge {
+                    name: name.to_owned(),
+                    points: vec![point],
+                    is_new: true,
+                    dead_entries: Vec::new(),
+                };
                 self.gauges.insert(name.to_owned(), gauge);
             }
         }
     }
 
-    pub(super) fn into_outcome(self, is_at_rest: bool) -> Outcome {
+    pub(super) fn into_outcome(mut self, is_at_rest: bool) -> Outcome {
+        self.close_dead_entries();
+
         let mut placed = Vec::new();
         for (host, machine) in self.hosts.iter().zip(self.machines()) {
             for task in host.executor.processes.keys().map(|attempt| &attempt.task) {

@@ -1,6 +1,7 @@
 //! What a user expects of a story.
 
 use crate::{
+    batch::BatchResult,
     outcome::{Gauge, Outcome, Point, seconds},
     setup::family,
 };
@@ -23,6 +24,10 @@ pub enum Bound {
     NotPreempted,
     /// No task waits at the end.
     NotWaiting,
+    /// A batch job, or each run of a schedule, succeeds. It thereby keeps its own time limit.
+    Finishes,
+    /// The same, and at most this long after its creation or the beginning of the story, whichever is later.
+    FinishesWithin(Duration),
 }
 
 /// A bound for one job, or for all.
@@ -41,7 +46,17 @@ impl Expectation {
     /// Whether its subject must be a [`Gauge`]. Otherwise it is any job.
     #[must_use]
     pub fn needs_gauge(&self) -> bool {
-        !matches!(self.bound, Bound::NotPreempted | Bound::NotWaiting)
+        !matches!(self.bound, Bound::NotPreempted | Bound::NotWaiting) && self.time_to_finish().is_none()
+    }
+
+    /// How long its batch jobs may take, which is [`Duration::MAX`] without a limit. `None` if it expects no job to finish.
+    #[must_use]
+    pub fn time_to_finish(&self) -> Option<Duration> {
+        match self.bound {
+            Bound::Finishes => Some(Duration::MAX),
+            Bound::FinishesWithin(limit) => Some(limit),
+            _ => None,
+        }
     }
 
     /// How it was missed, if it was.
@@ -67,7 +82,25 @@ impl Expectation {
                 let first = outcome.waiting.iter().find(|waiting| is_meant(&waiting.job))?;
                 Some(format!("{} waits: {}", first.job, first.reason))
             }
+            Bound::Finishes => self.too_late(outcome, Duration::MAX),
+            Bound::FinishesWithin(limit) => self.too_late(outcome, limit),
         }
+    }
+
+    fn too_late(&self, outcome: &Outcome, limit: Duration) -> Option<String> {
+        let subject = self.subject.as_deref();
+        let meant = || outcome.batch_jobs.iter().filter(|job| job.is_meant_by(subject));
+
+        meant().find_map(|job| job.miss(limit, outcome.length)).or_else(|| {
+            // An expectation must not be met merely because nothing has run.
+            let advice = match meant().next() {
+                None => "add a `run` event",
+                Some(_) => "set a longer duration",
+            };
+            meant().all(|job| job.result != BatchResult::Finished).then(|| {
+                format!("no run of {} finishes in the scenario: {advice}", subject.unwrap_or("any job"))
+            })
+        })
     }
 
     fn too_few(&self, gauge: &Gauge, least: u32) -> Option<String> {

@@ -1,4 +1,5 @@
-//! The healthy processes, from which availability is measured. This module looks at the processes on the machines, and never at what the masters believe.
+//! The healthy processes, from which availability is measured. This module looks at
+//! the processes on the machines, and never at what the masters believe.
 
 use quorate_core::types::{AttemptId, Epoch, JobId, TaskKey};
 use std::collections::BTreeMap;

@@ -6,6 +6,7 @@
 //! A [`Setup`] becomes a [`Cluster`] at rest. Each [`Story`] is played on a clone of that, and gives an [`Outcome`], by which
 //! an [`Expectation`] is met or missed. A [`Search`] adds failures to a story.
 
+mod batch;
 mod expectation;
 mod healthy;
 mod master;
@@ -16,6 +17,7 @@ mod shrink;
 mod story;
 mod world;
 
+pub use batch::{BatchJob, BatchResult};
 pub use expectation::{Bound, Expectation};
 pub use healthy::HealthyProcesses;
 pub use master::LoneMaster;

@@ -1,5 +1,6 @@
 //! What came of a story. All times are counted from its beginning.
 
+use crate::batch::BatchJob;
 use std::time::Duration;
 
 /// A time for people, rounded up to a tenth of a second.
@@ -31,6 +32,10 @@ pub struct Outcome {
     pub waiting: Vec<Waiting>,
     /// The tasks that run at the end, in order.
     pub placed: Vec<Placement>,
+    /// The batch jobs, steps and runs that were open or due during the story, in the order of their ids.
+    pub batch_jobs: Vec<BatchJob>,
+    /// The length without the final wait for batch jobs.
+    pub(crate) settled_after: Duration,
 }
 
 /// Something that happened.

@@ -67,8 +67,7 @@ impl Search {
     /// # Errors
     /// The cluster refuses an event.
     pub fn run(&self, cluster: &Cluster, progress: impl Fn(u64) + Sync) -> Result<Findings, String> {
-        let window =
-            self.story.duration.unwrap_or(cluster.play(&self.story, |_| ())?.length.max(LEAST_WINDOW));
+        let window = self.window(cluster)?;
         let next = AtomicU64::new(0);
         let findings = Mutex::new(Findings {
             misses: vec![0; self.expectations.len()],
@@ -99,6 +98,15 @@ impl Search {
                 Some(shrink::shortest(cluster, expectation, &self.story, self.draw(seed, window)));
         }
         Ok(findings)
+    }
+
+    /// The time within which failures are drawn. They are spread over the work of batch jobs only if those are judged.
+    fn window(&self, cluster: &Cluster) -> Result<Duration, String> {
+        let outcome = cluster.play(&self.story, |_| ())?;
+        let judges_batch = self.expectations.iter().any(|it| it.time_to_finish().is_some());
+
+        let length = if judges_batch { outcome.length } else { outcome.settled_after };
+        Ok(self.story.duration.unwrap_or(length.max(LEAST_WINDOW)))
     }
 
     fn try_seed(

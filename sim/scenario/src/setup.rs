@@ -114,7 +114,8 @@ impl Setup {
     }
 
     /// The times of a job, or of the nearest job whose id and a dot begin its id.
-    pub(crate) fn times_of(&self, job: &str) -> Times {
+    #[must_use]
+    pub fn times_of(&self, job: &str) -> Times {
         *family(job).find_map(|id| self.job_times.get(id)).unwrap_or(&self.times)
     }
 }

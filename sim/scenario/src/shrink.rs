@@ -22,7 +22,7 @@ pub(crate) fn shortest(
     let story = |own: &[Event], drawn: &[Event]| {
         let mut events = [own, drawn].concat();
         events.sort_by_key(|event| event.at);
-        Story { events, duration: given.duration }
+        Story { events, duration: given.duration, awaited: given.awaited.clone() }
     };
     let misses = |own: &[Event], drawn: &[Event]| {
         cluster.play(&story(own, drawn), |_| ()).is_ok_and(|outcome| expectation.miss(&outcome).is_some())

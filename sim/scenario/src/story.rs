@@ -1,6 +1,6 @@
 //! What happens to a cluster.
 
-use crate::setup::Job;
+use crate::{expectation::Expectation, setup::Job};
 use std::{sync::Arc, time::Duration};
 
 /// Events at their times.
@@ -11,6 +11,8 @@ pub struct Story {
     pub events: Vec<Event>,
     /// How long it is played; `None`: until the cluster is at rest.
     pub duration: Option<Duration>,
+    /// Without a duration, it goes on until the batch jobs have ended that these expect to finish. Other bounds have no effect.
+    pub awaited: Vec<Expectation>,
 }
 
 impl Story {

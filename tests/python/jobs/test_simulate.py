@@ -317,4 +317,5 @@ def test_a_job_file_that_changes_or_preempts_a_real_job_is_judged():
         simulate(*change, "--seeds=2", "--budget=masters away 1s", "--expect=api keeps 1", "--save=miss.toml", code=1)
         assert course(simulate(*change, "--story=miss.toml", code=1), "api") == [1, 0, 1]
 
-        has(fleet(f"simulate --cluster {file('once.json', {'id': 'once', 'command': 'other'})}", code=2), "job once differs")
+        file("once.json", {"id": "once", "command": "other"})
+        has(fleet("simulate --cluster once.json", code=2), "job once differs")

@@ -25,6 +25,8 @@ MACHINES is a comma-separated list of machine names, or of label constraints as 
 Examples:
   Check that the service web keeps two serving tasks if a zone is lost:
     quorate simulate jobs/ --fleet fleet.toml --lose zone=a --expect 'web keeps 2'
+  Check that a run of the job nightly finishes within an hour if a machine is lost:
+    quorate simulate jobs/ --fleet fleet.toml --run nightly --lose a-1 --expect 'nightly finishes within 1h'
   Preview the effect of a drain on the running cluster:
     quorate simulate --cluster --drain node-3
   Try 1,000 random ways of losing two machines during a deployment:
@@ -82,7 +84,7 @@ pub(crate) struct SimulateArgs {
     #[arg(long, value_name = "DURATION", value_parser = parse_time, help_heading = EVENTS)]
     pub(super) duration: Option<Duration>,
 
-    /// Expectation to check. 'web keeps 2' means that the service web always has two tasks that serve clients. '* is whole within 30s' means that every service has all its tasks serving again within 30s of a disruption. Other examples are 'nothing is preempted' and 'nothing waits'. Can be
+    /// Expectation to check. 'web keeps 2' means that the service web always has two tasks that serve clients. '* is whole within 30s' means that every service has all its tasks serving again within 30s of a disruption. 'report finishes within 10m' means that the batch job report, or each of its scheduled runs, succeeds within 10m. Other examples are 'nothing is preempted' and 'nothing waits'. Can be
     /// repeated
     #[arg(long, value_name = "PHRASE", help_heading = JUDGING)]
     pub(super) expect: Vec<String>,

@@ -1,6 +1,6 @@
 //! A report for scripts. Times are milliseconds since the story's beginning.
 
-use super::{report::Report, story};
+use super::{batch, report::Report, story};
 use crate::config::values::milliseconds;
 use quorate_scenario::Gauge;
 use serde_json::{Value, json};
@@ -19,6 +19,7 @@ pub(super) fn of(report: &Report<'_>) -> Value {
         "drain_deadline_ms": outcome.drain_deadline.map(milliseconds),
         "events": each(&outcome.notes, |note| json!({ "at_ms": milliseconds(note.at), "job": note.job, "text": note.text })),
         "services": each(&outcome.gauges, service),
+        "batch_jobs": each(&outcome.batch_jobs, batch::as_json),
         "preempted": each(&outcome.preempted, |victim| {
             json!({ "at_ms": milliseconds(victim.at), "job": victim.job, "task": victim.task, "by": victim.by })
         }),

@@ -1,6 +1,7 @@
 //! `quorate simulate`: reads a cluster and a story, has `quorate-scenario` play it, and reports.
 
 mod arguments;
+mod batch;
 mod files;
 mod fleet;
 mod json;

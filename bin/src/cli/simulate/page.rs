@@ -1,6 +1,9 @@
 //! A report as one HTML page that needs nothing else, and has no script.
 
-use super::report::{DEAD_ENTRIES, FEWEST, NOTES, PREEMPTED, Report, SERVICES, VERDICTS, WAITING, counted};
+use super::{
+    batch::{self, BATCH},
+    report::{DEAD_ENTRIES, FEWEST, NOTES, PREEMPTED, Report, SERVICES, VERDICTS, WAITING, counted},
+};
 use quorate_scenario::{Gauge, Outcome, Point, seconds};
 use std::time::Duration;
 
@@ -32,6 +35,7 @@ pub(super) fn of(report: &Report<'_>) -> String {
         table(NOTES, report.notes()),
         table(SERVICES, report.services()),
         table(DEAD_ENTRIES, report.dead_entries()),
+        table(BATCH, batch::rows(&report.outcome.batch_jobs)),
         table(PREEMPTED, report.preempted()),
         table(WAITING, report.waiting()),
         table(FEWEST, report.fewest_in_search()),

@@ -104,10 +104,14 @@ pub(super) fn expectation(text: &str) -> Result<Expectation, String> {
         [_, "is", "rolled", "out"] => (named, Bound::RolledOut),
         [_, "is", "not", "preempted"] => (named, Bound::NotPreempted),
         [_, "does", "not", "wait"] => (named, Bound::NotWaiting),
+        [_, "finishes"] => (named, Bound::Finishes),
+        [_, "finishes", "within"] => return Err(format!("`{text}` lacks a duration, such as 10m")),
+        [_, "finishes", "within", time @ ..] => (named, Bound::FinishesWithin(parse_span(&time.concat())?)),
         _ => {
             return Err(format!(
                 "`{text}` is no expectation: write `web keeps 2`, `web is whole`, `web is whole within 30s`, \
-                 `web is rolled out`, `web is not preempted`, `web does not wait`, `nothing is preempted` or `nothing waits`"
+                 `web is rolled out`, `web is not preempted`, `web does not wait`, `report finishes`, \
+                 `report finishes within 10m`, `nothing is preempted` or `nothing waits`"
             ));
         }
     };

@@ -2,6 +2,7 @@
 
 use super::{
     arguments::SimulateArgs,
+    batch::Subjects,
     files,
     fleet::Timed,
     phrases::{self, listed, parse_span, parse_time},
@@ -58,6 +59,7 @@ pub(super) fn read(args: &SimulateArgs, cluster: &Cluster, timed: &[Timed]) -> R
     let mut search = draft.search;
     search.story.events = draft.events;
     search.expectations = draft.expectations.into_iter().map(|(expectation, _)| expectation).collect();
+    search.story.awaited.clone_from(&search.expectations);
     search.seeds = args.seeds.unwrap_or(0);
 
     if search.seeds > 0 && search.budget.is_empty() {
@@ -183,6 +185,12 @@ impl Draft {
         }
 
         for (expectation, place) in &self.expectations {
+            if expectation.time_to_finish().is_some() {
+                let subjects = Subjects::new(cluster, &beginning, &self.events);
+                subjects.check(expectation).map_err(|why| format!("{place}: {why}"))?;
+                continue;
+            }
+
             let (known, kind) = if expectation.needs_gauge() { (&gauges, "service") } else { (&jobs, "job") };
 
             if !expectation.subject.as_deref().map_or(!known.is_empty(), |name| known.contains(name)) {

@@ -1,6 +1,9 @@
 //! A report for the terminal.
 
-use super::report::{DEAD_ENTRIES, FEWEST, NOTES, PREEMPTED, Report, SERVICES, VERDICTS, WAITING};
+use super::{
+    batch::{self, BATCH},
+    report::{DEAD_ENTRIES, FEWEST, NOTES, PREEMPTED, Report, SERVICES, VERDICTS, WAITING},
+};
 use crate::output::{Table, harmless};
 use std::path::Path;
 
@@ -19,6 +22,7 @@ pub(super) fn of(report: &Report<'_>, saved: Option<&Path>) -> String {
         table(NOTES, report.notes()),
         table(SERVICES, report.services()),
         table(DEAD_ENTRIES, report.dead_entries()),
+        table(BATCH, batch::rows(&report.outcome.batch_jobs)),
         table(PREEMPTED, report.preempted()),
         table(WAITING, report.waiting()),
         table(["ASSUMED"], assumed),

@@ -70,9 +70,10 @@ impl Cluster {
 
         match self.state().job(&task.job) {
             Some(job) if job.progress().version == version => has_ports(job.specification()),
-            _ => self.records::<pb::JobVersion>(&format!("job-versions/{}/", task.job)).iter().any(|kept| {
-                kept.version == version && kept.specification.as_ref().is_some_and(|it| has_ports(it))
-            }),
+            _ => self
+                .records::<pb::JobVersion>(&format!("job-versions/{}/", task.job))
+                .iter()
+                .any(|kept| kept.version == version && kept.specification.as_ref().is_some_and(has_ports)),
         }
     }
 

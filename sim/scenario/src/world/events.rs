@@ -38,12 +38,17 @@ impl Cluster {
         let end = story.duration.map(|duration| self.now.time + duration);
         cluster.play_events(story, end.unwrap_or(Time::FAR), &progress)?;
 
-        let is_at_rest = if let Some(end) = end {
+        let mut is_at_rest = if let Some(end) = end {
             cluster.run_until(end, &progress);
             cluster.run_to_rest(end, &progress)
         } else {
             cluster.run_out(&progress)
         };
+        cluster.outcome.settled_after = cluster.elapsed();
+
+        if end.is_none() && cluster.await_batch_jobs(&story.awaited, &progress) {
+            is_at_rest = cluster.run_to_rest(cluster.now.time + Story::PATIENCE, &progress);
+        }
         Ok(cluster.into_outcome(is_at_rest))
     }
 

@@ -6,7 +6,7 @@ use quorate_core::{
     agent::{Agent, AgentConfig, AgentInput, AgentOutput, AgentTrace, ExecutorInput, ExecutorOutput},
     types::{AttemptId, ExecutorId, RequestKey, Time},
 };
-use std::{collections::BTreeMap, mem, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 /// The executor of a machine.
 #[derive(Clone, Debug, Default)]
@@ -40,8 +40,8 @@ impl Cluster {
         self.hosts[host].executor.agent = None;
         self.asked.retain(|_, (asker, _)| *asker != host);
 
-        for attempt in mem::take(&mut self.hosts[host].executor.processes).keys() {
-            self.stop_serving(attempt);
+        for attempt in Vec::from_iter(self.hosts[host].executor.processes.keys().cloned()) {
+            self.remove_process(host, &attempt, false);
         }
     }
 

@@ -52,6 +52,7 @@ impl Cluster {
         } else {
             cluster.warm_up(&setup.jobs, &progress)?;
         }
+        cluster.restart_time_limits();
         Ok(cluster)
     }
 
@@ -63,6 +64,7 @@ impl Cluster {
         };
 
         Self {
+            founded: master.node().state().index(),
             setup: Arc::new(setup),
             now,
             timers: BTreeMap::new(),
@@ -91,6 +93,7 @@ impl Cluster {
             holdings: Default::default(),
             gauges: BTreeMap::new(),
             dead_entries: BTreeMap::new(),
+            open_batch: BTreeMap::new(),
             noted: 0,
             outcome: Outcome::default(),
         }

@@ -6,6 +6,7 @@ use quorate_core::{
     Input, NodeInput, NodeOutput, Output,
     agent::{AgentInput, ExecutorInput},
     limits::TURN_INPUTS,
+    state::State,
     trace::ClusterEvent,
     types::{CallKey, RequestKey},
 };
@@ -106,12 +107,17 @@ impl Cluster {
         self.absences -= 1;
 
         if self.absences == 0 {
-            let term = self.master.node().raft().term();
-            self.master = LoneMaster::with_state(self.setup.lease, self.state().clone(), term, self.now);
-            self.last_entry = self.now.time;
-            self.to_master.push(Input::Deadline.into());
-            self.exchange();
+            self.start_master(self.state().clone());
         }
+    }
+
+    /// Replaces the master by one that starts from this state.
+    pub(super) fn start_master(&mut self, state: State) {
+        let term = self.master.node().raft().term();
+        self.master = LoneMaster::with_state(self.setup.lease, state, term, self.now);
+        self.last_entry = self.now.time;
+        self.to_master.push(Input::Deadline.into());
+        self.exchange();
     }
 
     pub(super) fn has_leader(&self) -> bool {

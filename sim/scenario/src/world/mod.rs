@@ -1,5 +1,6 @@
 //! A simulated cluster, and its event loop.
 
+mod batch;
 mod catalog;
 mod changes;
 mod clients;
@@ -8,10 +9,12 @@ mod executors;
 mod founding;
 mod masters;
 mod origin;
+mod outlook;
 mod participants;
 mod processes;
 mod recording;
 mod rest;
+mod time_limits;
 mod workers;
 
 use crate::{
@@ -20,6 +23,7 @@ use crate::{
     outcome::{Gauge, Outcome},
     setup::{Machine, Setup},
 };
+use batch::OpenBatch;
 use changes::Changes;
 use executors::Executor;
 use participants::Participant;
@@ -27,7 +31,7 @@ use quorate_core::{
     Input, NodeInput,
     agent::{AgentInput, ExecutorInput},
     state::State,
-    types::{AttemptId, CallKey, ExecutorId, JobId, Now, RequestKey, Time},
+    types::{AttemptId, CallKey, ExecutorId, Index, JobId, Now, RequestKey, Time},
 };
 use quorate_proto::{v1 as pb, v2};
 use std::{
@@ -73,6 +77,8 @@ pub struct Cluster {
     awaited: BTreeSet<String>,
     changes: Arc<Changes>,
 
+    /// The last entry before the simulation. All older jobs and events are those of a real cluster.
+    founded: Index,
     /// When the story has begun; `None` while the cluster is set up.
     begun: Option<Time>,
     /// Until this time something is under way, or has happened too recently to have had all its effects.
@@ -87,6 +93,7 @@ pub struct Cluster {
     gauges: BTreeMap<String, Gauge>,
     /// The services of which discovery lists dead tasks now: since when, and how many.
     dead_entries: BTreeMap<JobId, (Duration, u32)>,
+    open_batch: BTreeMap<JobId, OpenBatch>,
     /// The index of the last entry whose events of jobs are noted.
     noted: u64,
     outcome: Outcome,

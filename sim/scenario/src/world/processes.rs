@@ -25,6 +25,8 @@ pub(super) struct Process {
     has_check: bool,
     pub(super) has_named_ports: bool,
     is_batch: bool,
+    /// When its startup is over.
+    works_from: Time,
     pub(super) end: Option<(Time, Exit)>,
 }
 
@@ -57,9 +59,13 @@ impl Cluster {
             has_check: check.is_some(),
             has_named_ports: !is_batch && self.has_named_ports(&attempt.task, version),
             is_batch,
+            works_from: ready,
             end: None,
         };
         self.hosts[host].executor.processes.insert(attempt.clone(), process);
+        if is_batch {
+            self.note_batch_start(&attempt.task);
+        }
         self.set_timer(ready, Timer::Process(host, attempt.clone()));
         // The pauses between the first checks double.
         self.busy_for(
@@ -97,8 +103,7 @@ impl Cluster {
         let Some(process) = self.hosts[host].executor.processes.get(attempt) else { return };
 
         if let Some((_, (end, code))) = process.end.filter(|(at, _)| *at <= self.now.time) {
-            self.hosts[host].executor.processes.remove(attempt);
-            self.stop_serving(attempt);
+            self.remove_process(host, attempt, (end, code) == FINISHED);
 
             let event = ProcessEvent::Ended { end, code, message: String::new() };
             self.tell_agent(host, AgentInput::Process { attempt: attempt.clone(), event });
@@ -148,7 +153,18 @@ impl Cluster {
         }
     }
 
-    pub(super) fn stop_serving(&mut self, attempt: &AttemptId) {
+    /// A process is gone, whether it has ended or its machine has died.
+    pub(super) fn remove_process(&mut self, host: usize, attempt: &AttemptId, has_succeeded: bool) {
+        let Some(process) = self.hosts[host].executor.processes.remove(attempt) else { return };
+        self.stop_serving(attempt);
+
+        if let Some(begun) = self.begun.filter(|_| process.is_batch) {
+            let from = process.works_from.max(begun);
+            self.note_batch_end(&attempt.task, self.now.time.max(from).since(from), has_succeeded);
+        }
+    }
+
+    fn stop_serving(&mut self, attempt: &AttemptId) {
         self.healthy.stopped(attempt);
         self.touched.insert(attempt.task.job.clone());
     }

@@ -18,7 +18,11 @@ impl Cluster {
 
     /// The time of the story, or before it that of the cluster.
     pub(super) fn elapsed(&self) -> Duration {
-        self.now.time.since(self.begun.unwrap_or(Time(0)))
+        self.story_time(self.now.time)
+    }
+
+    pub(super) fn story_time(&self, time: Time) -> Duration {
+        time.since(self.begun.unwrap_or(Time(0)))
     }
 
     pub(super) fn begin_recording(&mut self) {
@@ -26,6 +30,7 @@ impl Cluster {
         self.noted = self.state().index().0;
         // The preemptions of the warm-up are not part of the story.
         self.outcome.preempted.clear();
+        self.note_early_failures();
 
         self.touched = self.state().jobs().map(|(id, _)| id.clone()).collect();
         self.holdings = self.count_holdings();
@@ -78,6 +83,7 @@ impl Cluster {
 
         for id in &touched {
             self.sample_job(id);
+            self.sample_batch(id);
         }
         if holdings_changed {
             self.sample_holdings();
@@ -192,6 +198,7 @@ impl Cluster {
 
     pub(super) fn into_outcome(mut self, is_at_rest: bool) -> Outcome {
         self.close_dead_entries();
+        self.close_batch();
 
         let mut placed = Vec::new();
         for (host, machine) in self.hosts.iter().zip(self.machines()) {
@@ -221,7 +228,7 @@ impl Cluster {
     }
 
     /// The masters' sentences have the ids of executors, which nobody can look up in a simulation.
-    fn with_machine_names(&self, text: &str) -> String {
+    pub(super) fn with_machine_names(&self, text: &str) -> String {
         const WORD: &str = "executor ";
         let mut parts = text.split(WORD);
         let mut named = String::from_iter(parts.next());

@@ -33,7 +33,7 @@ impl Cluster {
         true
     }
 
-    fn is_changing(&self, limit: Time) -> bool {
+    pub(super) fn is_changing(&self, limit: Time) -> bool {
         if self.now.time < self.busy_until || self.absences > 0 || self.has_stopping_tasks() {
             return true;
         }
@@ -60,7 +60,7 @@ impl Cluster {
         Duration::from_millis(times.max().unwrap_or(0))
     }
 
-    fn time_until(&self, due: ClusterTime) -> Duration {
+    pub(super) fn time_until(&self, due: ClusterTime) -> Duration {
         // The state's time is that of its last entry.
         Duration::from_millis(due.0.saturating_sub(self.state().time().0))
             .saturating_sub(self.now.time.since(self.last_entry))

@@ -82,6 +82,17 @@ def test_a_task_with_ports_stops_serving_when_its_stop_delay_begins():
     assert course(play(surging, {"drain": "m-1"})) == [2, 2, 2]
 
 
+def test_the_story_outlasts_the_deadline_of_a_drain():
+    alone = {"machines": [{"name": "m", "slots": 2}]}
+    report = play({**LISTED, "stop_delay": "10s"}, {"drain": "m", "deadline": "30s"}, fleet=alone)
+
+    # Here, only the executor's report removes the tasks from discovery.
+    assert course(report) == [2, 0, 0] and 30_000 <= first_loss_ms(report) < 31_000
+
+    report = play({"id": "nightly", "command": "work"}, {"drain": "m", "deadline": "30s"}, fleet=alone)
+    assert report["batch_jobs"][0]["lost_attempts"] == 1
+
+
 def test_the_text_has_the_dead_entries_up_to_the_end_of_the_story():
     cluster = (file("web.json", LISTED), "--fleet", file("own.json", THREE))
     lines = run(PROGRAM, "simulate", *cluster, "--lose=m", "--duration=3s").stdout.splitlines()

@@ -41,6 +41,11 @@ impl Cluster {
             return self.has_timer_within(self.longest_trial() + LOOK);
         }
 
+        // An executor hears of a drain's deadline only with its next heartbeat, and no timer announces that.
+        if self.drain_deadlines(|_| true).any(|left| left.is_zero()) {
+            return true;
+        }
+
         // A timer that would change nothing for the better is not waited for.
         self.has_unfinished_work()
             && (self.has_timer_within(limit.since(self.now.time))

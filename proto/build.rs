@@ -8,7 +8,7 @@ use over_bytes::OverBytes;
 use protox::prost_reflect::DescriptorPool;
 use std::{env, error::Error, fs, io::Write as _, path::PathBuf};
 
-const FILES: [&str; 55] = [
+const FILES: [&str; 57] = [
     "proto/etcd/mvcc.proto",
     "proto/etcd/kv.proto",
     "proto/etcd/watch.proto",
@@ -60,6 +60,8 @@ const FILES: [&str; 55] = [
     "proto/quorate/v2/places.proto",
     "proto/quorate/v2/participants.proto",
     "proto/quorate/v2/collections.proto",
+    "proto/quorate/v2/volumes.proto",
+    "proto/quorate/v2/executors.proto",
     "proto/quorate/v2/calls.proto",
     "proto/quorate/v2/histories.proto",
     "proto/quorate/v2/peer.proto",
@@ -70,7 +72,7 @@ const FILES: [&str; 55] = [
 const GROWING: &str = ".quorate.v2";
 
 /// Large and often absent: inline they would make every request and reply larger.
-const BOXED: [&str; 9] = [
+const BOXED: [&str; 11] = [
     ".quorate.v1.SourceConfig.upstream.mysql_tls",
     ".quorate.v1.JobSpecification.options",
     ".quorate.v1.Job.progress",
@@ -79,6 +81,8 @@ const BOXED: [&str; 9] = [
     ".quorate.v1.WorkerAssignment.source",
     ".quorate.v1.WorkerAssignment.bound",
     ".quorate.v2.ReplyTail.catalog",
+    ".quorate.v2.HeartbeatRequest.report",
+    ".quorate.v2.JobDefinition.readiness",
     ".quorate.v2.Envelope.body.history",
 ];
 

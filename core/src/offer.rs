@@ -24,6 +24,8 @@ pub const CONTAINERS_UNENFORCED: &str = "quorate/containers-unenforced";
 /// With a project's name after it, a label of an executor that gets only the jobs of the projects that it names so. Masters that
 /// would ignore the label refuse it, for the `=` in its name.
 pub const PROJECT: &str = "quorate/project=";
+/// The message with which an executor reports an attempt that was stopped before any process of it ran.
+pub(crate) const NEVER_STARTED: &str = "stopped before it was started";
 const AMOUNT_OF: &str = "quorate/has/";
 
 /// Thousandths of a processor.

@@ -91,6 +91,7 @@ queries! {
     }
     v2 {
         GetVersion(v2::GetVersionRequest),
+        ListVolumes(v2::ListVolumesRequest),
         ParticipantHeartbeat(v2::ParticipantHeartbeatRequest),
         ListChannels(v2::ListChannelsRequest),
         GetTicks(v2::GetTicksRequest),

@@ -115,6 +115,10 @@ pub const STEADY_TIMESTAMPS_LEVEL: u32 = 11;
 /// From this level on, a machine is listed as lost only once, even if one of its registrations has no directory id.
 pub const LOST_ONCE_LEVEL: u32 = 11;
 
+/// From this level on, an executor's data directory is its identity: results, processes and files outlive its
+/// lease. Jobs can have volumes and readiness checks, and batch jobs can choose what an interruption means.
+pub const IDENTITY_LEVEL: u32 = 11;
+
 /// The newest feature level that shipped programs know.
 pub const SHIPPED_LEVEL: u32 = 11;
 

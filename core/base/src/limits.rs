@@ -147,6 +147,23 @@ pub const DRAINED_EXECUTORS: usize = 1_024;
 pub const LOST_EXECUTORS: usize = 256;
 /// How long a lost executor stays listed, in milliseconds.
 pub const LOST_LISTED_MS: u64 = 86_400_000;
+/// How long the cluster waits for a disconnected executor after `replace_after`, in milliseconds, if the
+/// executor may still run a task that has no serving replacement.
+pub const HOLDOVER_MS: u64 = 86_400_000;
+/// How long an executor that is shutting down waits for the replacements of its start-first tasks, in
+/// milliseconds.
+pub const SHUTDOWN_DRAIN_MS: u64 = 120_000;
+/// Maximum number of volumes of one task.
+pub const TASK_VOLUMES: usize = 8;
+/// Maximum number of volumes in a cluster. A job that would exceed it is rejected.
+pub const VOLUMES: usize = 100_000;
+/// Number of volumes that an executor reports when it registers. Further volumes are used, but are not listed
+/// again if the cluster has lost their records.
+pub const REPORTED_VOLUMES: usize = 2_000;
+/// Volume deletions in one heartbeat's reply.
+pub const HEARTBEAT_DELETIONS: usize = 16;
+/// Maximum size of the explanation in a stored result, a readiness report or a deletion report, in bytes.
+pub const REPORT_TEXT_BYTES: usize = 256;
 /// Number of logouts tracked per user. Beyond this number, the oldest logged-out token is no longer tracked
 /// individually. Instead, that token and all of the user's older tokens are revoked.
 pub const ENDED_LOGINS: usize = 64;

@@ -436,6 +436,22 @@ marks! {
     AgentCutOff = "agent: a lease expires and tasks with disconnect keep running",
     LocalRestartStopped = "agent: a task that failed while cut off is stopped on reconnection because it is not healthy",
 
+    // The durable identity of executors
+    ResultOfHeldAttempt = "fleet: a returning executor reports the result of an attempt that still holds its task",
+    ResultOfLostAttempt = "fleet: a returning executor reports the result of an attempt that was given up",
+    ResultTooLate = "fleet: a returning executor reports a result whose task has moved on",
+    RegistrationTakenOver = "fleet: a restarted executor takes over the registration that holds its surviving tasks",
+    TakeoverRefused = "fleet: the surviving tasks of a restarted executor are no longer wanted",
+    DirectoryCopied = "fleet: a copy of a data directory gets a new id",
+    ResourceInherited = "fleet: a returning executor gets its persisted files back",
+    HoldoverResumed = "task: an attempt that was given up gets its task back when its executor returns",
+    HoldoverServes = "task: an attempt keeps running on a returned executor until its replacement serves",
+    TaskInterrupted = "task: an interrupted task fails because its job forbids a rerun",
+    ShutdownDrains = "fleet: an executor that shuts down waits for the replacements of its start-first tasks",
+    TaskUnready = "task: an online task fails its readiness check",
+    VolumeAbandoned = "volume: a task stops waiting for its volumes",
+    VolumeDeleted = "volume: an executor has deleted a volume",
+
     // Values in files
     HeartbeatNeedsSecret = "node: a heartbeat response needs a secret from a value file",
     PrefetchUsed = "node: an entry uses values that were prefetched",

@@ -1,14 +1,17 @@
 //! The attempts that an agent holds, and the state of each.
 
 mod cut_off;
+mod durable;
+mod events;
 mod handover;
 
 pub(super) use handover::HandedAttempt;
 
-use super::{AgentOutput, ExecutorOutput, ProcessEvent, health::Health, keys::attempt_key};
+use super::{AgentOutput, ExecutorOutput, health::Health, keys::attempt_key, readiness::Readiness};
 use crate::{
     limits,
     mark::{self, CodePath},
+    offer::NEVER_STARTED,
     types::{AttemptId, Epoch, Index, TaskKey, Time},
 };
 use core::time::Duration;
@@ -16,8 +19,7 @@ use quorate_proto::{v1 as pb, v2};
 use std::collections::{BTreeMap, VecDeque};
 
 use cut_off::Restarts;
-
-const SIGTERM: i32 = 15;
+use durable::Results;
 
 /// What an attempt is started with.
 #[derive(Clone, Debug)]
@@ -66,7 +68,10 @@ pub(super) struct Attempt {
     started: bool,
     /// Whether the attempt was asked to end before it ended by itself.
     stopped: bool,
+    /// It was killed because the lease has ended, and had not been asked to end before.
+    is_fenced: bool,
     health: Option<Health>,
+    readiness: Option<Readiness>,
     /// Set once the health checks have failed: the reason with which the attempt ends as a failure.
     health_failure: Option<String>,
     restarts: Restarts,
@@ -111,7 +116,9 @@ impl Attempt {
             stop_delay: Duration::from_millis(limits::STOP_TIMEOUT_MS.0.min(extension.stop_delay_ms)),
             is_system: extension.system,
             health: specification.options().health.as_ref().map(Health::new),
+            readiness: launch.tail.as_ref().and_then(|tail| tail.readiness.as_deref()).map(Readiness::new),
             health_failure: None,
+            is_fenced: false,
             restarts: Restarts::default(),
             launch: Some(launch),
             index,
@@ -137,11 +144,36 @@ impl Attempt {
         matches!(self.state, AttemptState::Ended { .. })
     }
 
+    fn is_batch(&self) -> bool {
+        self.launch.as_ref().is_some_and(|launch| launch.specification.r#type() == pb::JobType::Batch)
+    }
+
+    /// Whether a shutdown leaves the attempt running for now.
+    fn is_spared(&self, spared: Spared) -> bool {
+        (spared.survivors && self.survives_restart()) || self.awaits_replacement(spared)
+    }
+
+    fn survives_restart(&self) -> bool {
+        matches!(self.state, AttemptState::Running) && self.runs_on()
+    }
+
+    fn awaits_replacement(&self, spared: Spared) -> bool {
+        let starts_first =
+            || self.launch.as_ref().and_then(|it| it.tail.as_ref()).is_some_and(|it| it.starts_first());
+        spared.start_first
+            && self.is_healthy()
+            && starts_first()
+            && !(spared.survivors && self.survives_restart())
+    }
+
     pub(super) fn phase(&self) -> pb::AttemptPhase {
         match self.state {
             // A starting attempt counts as running only when its guard says so.
             AttemptState::Parked { .. } | AttemptState::Starting => pb::AttemptPhase::Parked,
             AttemptState::Running if self.health.as_ref().is_some_and(|it| !it.has_passed) => {
+                pb::AttemptPhase::Starting
+            }
+            AttemptState::Running if self.readiness.as_ref().is_some_and(|it| !it.was_ready) => {
                 pb::AttemptPhase::Starting
             }
             AttemptState::Running => pb::AttemptPhase::Running,
@@ -205,6 +237,17 @@ type Outputs = VecDeque<ExecutorOutput>;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Attempts {
     all: BTreeMap<AttemptId, Attempt>,
+    /// `None`: the agent has no durable identity.
+    results: Option<Results>,
+}
+
+/// The attempts that a shutdown does not stop.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Spared {
+    /// Those with `disconnect`, which the executor's next process adopts.
+    pub(super) survivors: bool,
+    /// The healthy ones of start-first services, which the masters stop when they are replaced.
+    pub(super) start_first: bool,
 }
 
 impl Attempts {
@@ -228,6 +271,19 @@ impl Attempts {
         self.all.values().any(Attempt::is_live)
     }
 
+    /// Whether the agent can end: only attempts that survive it have processes.
+    pub(super) fn is_idle(&self, spared: Spared) -> bool {
+        self.all.values().all(|it| !it.is_live() || (spared.survivors && it.survives_restart()))
+    }
+
+    pub(super) fn any_ended(&self) -> bool {
+        self.all.values().any(Attempt::is_ended)
+    }
+
+    pub(super) fn any_awaits_replacement(&self, spared: Spared) -> bool {
+        spared.start_first && self.all.values().any(|attempt| attempt.awaits_replacement(spared))
+    }
+
     /// The slots of all attempts that have not ended.
     pub(super) fn slots_used(&self) -> u64 {
         self.all.values().filter(|attempt| !attempt.is_ended()).map(|attempt| u64::from(attempt.slots)).sum()
@@ -244,22 +300,6 @@ impl Attempts {
     /// One report for each attempt.
     pub(super) fn reports(&self) -> Vec<pb::AttemptReport> {
         self.all.iter().map(|(id, attempt)| attempt.report(id)).collect()
-    }
-
-    /// When [`expire`](Self::expire) next has something to do.
-    pub(super) fn due(&self) -> Option<Time> {
-        let times = self.all.values().filter_map(|attempt| match attempt.state {
-            AttemptState::Parked { until, confirmed: false } | AttemptState::Lingering { until } => {
-                Some(until)
-            }
-            AttemptState::Terminating { kill_at } => Some(kill_at),
-            AttemptState::Running => attempt.health.as_ref()?.next,
-            AttemptState::Parked { .. }
-            | AttemptState::Starting
-            | AttemptState::Killed
-            | AttemptState::Ended { .. } => None,
-        });
-        times.min()
     }
 
     /// Parks a new attempt. Older attempts of its task are killed, or forgotten if they were only parked.
@@ -296,6 +336,8 @@ impl Attempts {
             stop_delay: Duration::ZERO,
             is_system: false,
             health: None,
+            readiness: None,
+            is_fenced: false,
             health_failure: None,
             restarts: Restarts::default(),
             launch: None,
@@ -304,7 +346,7 @@ impl Attempts {
             started: false,
             stopped: true,
         };
-        attempt.end(pb::AttemptEnd::Stopped, 0, "stopped before it was started");
+        attempt.end(pb::AttemptEnd::Stopped, 0, NEVER_STARTED);
         self.all.insert(id, attempt);
     }
 
@@ -360,7 +402,7 @@ impl Attempts {
             AttemptState::Parked { .. } => {
                 mark::reach(CodePath::StoppedParked);
                 attempt.stopped = true;
-                attempt.end(pb::AttemptEnd::Stopped, 0, "stopped before it was started");
+                attempt.end(pb::AttemptEnd::Stopped, 0, NEVER_STARTED);
                 true
             }
             AttemptState::Running if attempt.is_healthy() && !attempt.stop_delay.is_zero() => {
@@ -383,10 +425,11 @@ impl Attempts {
 
     /// Asks all attempts to end. Those of system jobs serve the others, and so wait for them. Returns whether there is something new
     /// to report.
-    pub(super) fn stop_all(&mut self, now: Time, outputs: &mut Outputs) -> bool {
-        let has_others = self.all.values().any(|attempt| attempt.is_live() && !attempt.is_system);
-        let due =
-            self.all.iter().filter(|(_, attempt)| !(has_others && attempt.is_system && attempt.is_live()));
+    pub(super) fn stop_all(&mut self, now: Time, spared: Spared, outputs: &mut Outputs) -> bool {
+        let mut ending = self.all.values().filter(|it| !(spared.survivors && it.survives_restart()));
+        let has_others = ending.any(|attempt| attempt.is_live() && !attempt.is_system);
+        let waits = |it: &Attempt| it.is_spared(spared) || (has_others && it.is_system && it.is_live());
+        let due = self.all.iter().filter(|(_, attempt)| !waits(attempt));
 
         let mut has_news = false;
         for id in Vec::from_iter(due.map(|(id, _)| id.clone())) {
@@ -414,16 +457,38 @@ impl Attempts {
         }
     }
 
-    /// Kills everything, and forgets attempts that have no processes.
-    pub(super) fn kill_all(&mut self, outputs: &mut Outputs) {
-        let ids: Vec<AttemptId> = self.all.keys().cloned().collect();
-        for id in ids {
-            self.drop(&id, outputs);
+    /// Kills an attempt because its executor has lost its lease.
+    fn fence(&mut self, id: &AttemptId, outputs: &mut Outputs) {
+        if let Some(attempt) = self.all.get_mut(id) {
+            attempt.is_fenced |= attempt.is_live() && !attempt.stopped;
+        }
+        self.kill(id, outputs);
+    }
+
+    /// The registration is lost: ends all attempts, and forgets those that have no processes. Their results stay.
+    pub(super) fn abandon_all(&mut self, now: Time, outputs: &mut Outputs) {
+        for id in Vec::from_iter(self.all.keys().cloned()) {
+            let attempt = self.all.get_mut(&id).expect("the attempt was just listed");
+            // An attempt with `disconnect` may run beside its replacement, so it has time to stop gracefully.
+            if self.results.is_some() && attempt.survives_restart() {
+                attempt.stopped = true;
+                attempt.named = false;
+                attempt.terminate(&id, now, outputs);
+            } else {
+                self.fence(&id, outputs);
+                self.discard(&id, outputs);
+            }
         }
     }
 
-    /// An attempt is no longer desired: kills it, and forgets it when its processes have ended.
+    /// The masters no longer desire an attempt, and have no use for its result.
     pub(super) fn drop(&mut self, id: &AttemptId, outputs: &mut Outputs) {
+        self.results.iter_mut().for_each(|results| results.acknowledge(id));
+        self.discard(id, outputs);
+    }
+
+    /// Kills an attempt, and forgets it when its processes have ended.
+    fn discard(&mut self, id: &AttemptId, outputs: &mut Outputs) {
         if self.all.get(id).is_some_and(Attempt::is_live) {
             self.kill(id, outputs);
             if let Some(attempt) = self.all.get_mut(id) {
@@ -440,104 +505,12 @@ impl Attempts {
         }
     }
 
-    /// Forgets all attempts. None may have processes left.
+    /// Forgets all attempts. Only those that survive the executor may have processes left, and their remains stay.
     pub(super) fn clear(&mut self, outputs: &mut Outputs) {
         for (id, attempt) in core::mem::take(&mut self.all) {
-            if attempt.started {
+            if attempt.started && !attempt.is_live() {
                 outputs.push_back(AgentOutput::Forget { attempt: id }.into());
             }
         }
-    }
-
-    /// Begins health checks, forgets parked attempts that were not confirmed in time, and kills attempts that did not end in time.
-    pub(super) fn expire(&mut self, now: Time, outputs: &mut Outputs) {
-        if self.due().is_none_or(|due| due > now) {
-            return;
-        }
-
-        for (id, attempt) in self.all.iter_mut().filter(|(_, it)| matches!(it.state, AttemptState::Running)) {
-            if attempt.health.as_mut().and_then(|it| it.next.take_if(|next| *next <= now)).is_some() {
-                outputs.push_back(AgentOutput::Check { attempt: id.clone() }.into());
-            }
-        }
-
-        for (id, attempt) in &mut self.all {
-            if matches!(attempt.state, AttemptState::Lingering { until } if until <= now) {
-                attempt.terminate(id, now, outputs);
-            }
-        }
-
-        let held = self.all.len();
-        self.all.retain(|_, attempt| {
-            !matches!(attempt.state, AttemptState::Parked { until, confirmed: false } if until <= now)
-        });
-        mark::reach_if(self.all.len() < held, CodePath::ParkedTooLong);
-
-        let late: Vec<AttemptId> = self
-            .all
-            .iter()
-            .filter(|(_, attempt)| {
-                matches!(attempt.state, AttemptState::Terminating { kill_at } if kill_at <= now)
-            })
-            .map(|(id, _)| id.clone())
-            .collect();
-        for id in late {
-            mark::reach(CodePath::StopTooLong);
-            self.kill(&id, outputs);
-        }
-    }
-
-    /// Notes what happened to an attempt's processes. Returns whether there is something new to report.
-    pub(super) fn happened(
-        &mut self,
-        now: Time,
-        id: &AttemptId,
-        event: ProcessEvent,
-        outputs: &mut Outputs,
-    ) -> bool {
-        let Some(attempt) = self.all.get_mut(id).filter(|attempt| attempt.is_live()) else { return false };
-
-        match event {
-            ProcessEvent::Started => {
-                if !matches!(attempt.state, AttemptState::Starting) {
-                    mark::reach(CodePath::StartedLate);
-                    return false;
-                }
-                attempt.state = AttemptState::Running;
-                attempt.health.iter_mut().for_each(|health| health.start(now));
-                return true;
-            }
-            ProcessEvent::Checked { failure } => {
-                let (AttemptState::Running, Some(health)) = (&attempt.state, &mut attempt.health) else {
-                    return false;
-                };
-                let is_news = !health.has_passed && failure.is_none();
-                attempt.health_failure = health.checked(now, failure);
-                return is_news || (attempt.health_failure.is_some() && self.stop(id, now, outputs));
-            }
-            ProcessEvent::Ended { .. } if let Some(why) = attempt.health_failure.take() => {
-                attempt.end(pb::AttemptEnd::Signaled, SIGTERM, &why);
-                attempt.stopped = false;
-            }
-            ProcessEvent::NotStarted { message } | ProcessEvent::Unable { message } if attempt.stopped => {
-                attempt.end(pb::AttemptEnd::Stopped, 0, &message);
-            }
-            ProcessEvent::NotStarted { message } => attempt.end(pb::AttemptEnd::NotStarted, 0, &message),
-            ProcessEvent::Unable { message } => {
-                attempt.end(pb::AttemptEnd::NotStarted, limits::EXECUTOR_UNABLE, &message);
-            }
-            // Once the attempt was asked to end, its exit code is no result: a command may answer SIGTERM with exit code 0.
-            ProcessEvent::Ended { code, message, .. } if attempt.stopped => {
-                attempt.end(pb::AttemptEnd::Stopped, code, &message);
-            }
-            ProcessEvent::Ended { end, code, message } => attempt.end(end, code, &message),
-        }
-
-        attempt.restarts.ended(now, attempt.launch.as_ref());
-        if !attempt.named {
-            mark::reach(CodePath::EndedUnnamed);
-            self.forget(id, outputs);
-        }
-        true
     }
 }

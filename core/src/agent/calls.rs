@@ -176,7 +176,7 @@ impl Agent {
             return done;
         }
 
-        if self.leaving {
+        if self.is_leaving() {
             mark::reach(CodePath::CallWhileLeaving);
             return Err(refusal(RefusalCode::Precondition, "this executor is leaving".into()));
         }
@@ -201,7 +201,7 @@ impl Agent {
         if !self.attempts.knows(id) {
             return Err(refusal(RefusalCode::Precondition, format!("{id} is not parked here")));
         }
-        if self.leaving {
+        if self.is_leaving() {
             return Err(refusal(RefusalCode::Precondition, "this executor is leaving".into()));
         }
 

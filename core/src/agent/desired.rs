@@ -40,6 +40,9 @@ impl Agent {
 
         self.drop_unnamed(index, &wanted);
         self.follow_image_orders(&tails.images);
+        if let Some(orders) = &tails.executor_orders {
+            self.follow_executor_orders(orders);
+        }
         for (id, one) in wanted {
             self.reconcile_attempt(now, id, index, one, tails);
         }
@@ -85,14 +88,14 @@ impl Agent {
         let Some(specification) = one.specification else { return };
         mark::reach_if(superseded, CodePath::SetSuperseded);
         mark::reach_when(|| !superseded && self.no_room(&specification).is_some(), CodePath::SetNoRoom);
-        mark::reach_if(self.leaving, CodePath::SetWhileLeaving);
+        mark::reach_if(self.is_leaving(), CodePath::SetWhileLeaving);
         // Otherwise the task would wait for the slowest of those that are stopping here.
-        if self.leaving && self.takes_tails && self.attempts.any_live() && !self.attempts.is_full() {
+        if self.is_leaving() && self.takes_tails && self.attempts.any_live() && !self.attempts.is_full() {
             return self.attempts.give_back(&id, index, "its executor is shutting down");
         }
 
         // An attempt that does not fit waits for a later set: each set names the attempt until it is reported.
-        if superseded || self.leaving || self.no_room(&specification).is_some() {
+        if superseded || self.is_leaving() || self.no_room(&specification).is_some() {
             return;
         }
 
@@ -119,9 +122,7 @@ impl Agent {
             true
         };
 
-        if let Stage::Serving(serving) = &mut self.stage {
-            serving.changed |= news;
-        }
+        self.note_news(news);
     }
 
     /// Why one more attempt does not fit, if it does not.

@@ -47,9 +47,9 @@ impl Agent {
     #[must_use]
     pub fn hand_over(&self, now: Now, has_guard: impl Fn(&AttemptId) -> bool) -> Option<Vec<u8>> {
         let serving = match &self.stage {
-            Stage::Joining(_) => return Some(Vec::new()),
+            Stage::Joining(_) => return self.attempts.is_empty().then(Vec::new),
             Stage::Serving(serving)
-                if !self.leaving && serving.deadline.holds(now.time + serving.ttl / 2) =>
+                if !self.is_leaving() && serving.deadline.holds(now.time + serving.ttl / 2) =>
             {
                 serving
             }

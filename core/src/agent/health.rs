@@ -5,7 +5,7 @@ use core::time::Duration;
 use quorate_proto::v1 as pb;
 
 /// The first checks come sooner than the job says, so that a quick task is soon online.
-const FIRST_PAUSE: Duration = Duration::from_millis(100);
+pub(super) const FIRST_PAUSE: Duration = Duration::from_millis(100);
 
 /// The schedule and the results of one attempt's health checks.
 #[derive(Clone, Debug)]

@@ -131,17 +131,17 @@ impl Agent {
 
             mark::reach(CodePath::FencedByTime);
             let reason = format!("no heartbeat was acknowledged within {:?}", serving.ttl);
-            self.fence(reason);
+            self.fence(now, reason);
         }
     }
 
-    /// Kills all work. The agent registers again when every process has ended.
-    fn fence(&mut self, reason: String) {
+    /// Ends all work. The agent registers again when every process has ended.
+    fn fence(&mut self, now: Time, reason: String) {
         let Stage::Serving(serving) = &self.stage else { return };
         self.stage = Stage::Fenced { executor: serving.executor, incarnation: serving.incarnation };
         self.trace(AgentTrace::Fenced { reason });
         mark::reach_if(self.attempts.any_live(), CodePath::FencedWorking);
-        self.attempts.kill_all(&mut self.outputs);
+        self.attempts.abandon_all(now, &mut self.outputs);
     }
 
     /// Sends a heartbeat, if it is time for one.
@@ -176,6 +176,7 @@ impl Agent {
             request.level = SHIPPED_LEVEL;
             request.measured = self.measured.take();
             request.images.extend(serving.images.values().flatten().cloned());
+            request.report = self.executor_report().map(Box::new);
             self.ask_v2(request.into(), timeout)
         } else {
             self.ask(client_request::Body::Heartbeat(released), timeout)
@@ -213,7 +214,7 @@ impl Agent {
                 if matches!(refusal.code(), pb::RefusalCode::NotFound | pb::RefusalCode::Stale) =>
             {
                 mark::reach(CodePath::FencedByRefusal);
-                self.fence(format!("the cluster refused a heartbeat: {}", refusal.message));
+                self.fence(now, format!("the cluster refused a heartbeat: {}", refusal.message));
             }
             Some(client_reply::Body::Refusal(refusal)) if refusal.code() != pb::RefusalCode::Unavailable => {}
             // The next heartbeat repeats everything.

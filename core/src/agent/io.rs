@@ -38,6 +38,23 @@ pub enum ExecutorInput {
         /// Empty unless the image was pulled from its registry. The error says why it is missing.
         digest: Result<String, String>,
     },
+    /// An [`ExecutorOutput::CheckReadiness`] has ended.
+    ReadinessChecked {
+        /// The attempt.
+        attempt: AttemptId,
+        /// Why the check has failed; `None` if it has passed.
+        failure: Option<String>,
+    },
+    /// An [`ExecutorOutput::DeleteVolume`] has ended.
+    VolumeDeleted {
+        /// The volume.
+        volume: v2::VolumeName,
+        /// The error says why some data is left.
+        outcome: Result<(), String>,
+    },
+    /// Like [`AgentInput::Shutdown`], but the executor is about to start again. Attempts with `disconnect` keep running,
+    /// and the executor then stays registered.
+    ShutdownForRestart,
 }
 
 impl From<AgentInput> for ExecutorInput {
@@ -63,7 +80,8 @@ pub enum ExecutorOutput {
         /// How long to wait.
         timeout: Duration,
     },
-    /// Go on with the guard of an attempt that the last program has [handed over](super::Agent::hand_over), as after a start.
+    /// Go on with the guard of an attempt that the last program has [handed over](super::Agent::hand_over), or that has
+    /// [survived](super::Survivor) it, as after a start.
     #[non_exhaustive]
     Adopt {
         /// The attempt.
@@ -97,6 +115,39 @@ pub enum ExecutorOutput {
         /// By the agent's clock. [`Time::FAR`]: the attempt needs no lease, no [`AgentOutput::Extend`] is meant for it, and it may be
         /// started again after its end.
         deadline: Time,
+    },
+    /// Run the readiness check of an attempt once, and report [`ExecutorInput::ReadinessChecked`] within its timeout.
+    ///
+    /// Only an agent with a [durable identity](super::Agent::recover) has this output and the following ones.
+    #[non_exhaustive]
+    CheckReadiness {
+        /// The attempt.
+        attempt: AttemptId,
+    },
+    /// Replace the results on the disk by these, for the [`Inventory`](super::Inventory) of the executor's next process.
+    /// Nothing waits for the write, but it should be complete before the process ends.
+    #[non_exhaustive]
+    StoreResults {
+        /// How batch attempts have ended.
+        results: Vec<pb::AttemptReport>,
+    },
+    /// Delete the local resources that earlier registrations have created, except these.
+    #[non_exhaustive]
+    KeepFiles {
+        /// The serials of the resources.
+        serials: Vec<u64>,
+    },
+    /// Delete the data of a volume, and report [`ExecutorInput::VolumeDeleted`].
+    #[non_exhaustive]
+    DeleteVolume {
+        /// The volume.
+        volume: v2::VolumeName,
+    },
+    /// The data directory is a copy of another executor's. Store its new id.
+    #[non_exhaustive]
+    ChangeDirectory {
+        /// The [`AgentConfig::directory`](super::AgentConfig::directory) of the executor's next process.
+        directory: u64,
     },
 }
 

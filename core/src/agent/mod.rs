@@ -16,14 +16,18 @@ mod desired;
 mod handover;
 mod health;
 mod heartbeat;
+mod identity;
 mod images;
 mod io;
 mod keys;
+mod readiness;
 mod session;
+mod shutdown;
 #[cfg(test)]
 mod tests;
 pub mod worker;
 
+pub use identity::{Inventory, Survivor};
 pub use io::{ExecutorInput, ExecutorOutput};
 
 // Former names.
@@ -40,11 +44,13 @@ use crate::{
 use attempts::Attempts;
 use core::time::Duration;
 use heartbeat::Serving;
+use identity::Identity;
 use quorate_proto::{
     v1::{self as pb, client_request},
     v2,
 };
 use session::{Joining, Leaving};
+use shutdown::Shutdown;
 use std::collections::VecDeque;
 
 const PURPOSE_INCARNATION: u64 = 0x61_67_65_6e_74_01;
@@ -262,8 +268,8 @@ pub struct Agent {
     attempts: Attempts,
     /// The measurement that no heartbeat has carried yet.
     measured: Option<v2::Measurement>,
-    /// Shutdown was asked for.
-    leaving: bool,
+    shutdown: Option<Shutdown>,
+    identity: Option<Identity>,
     /// The cluster that the agent works for, from the configuration or from the first call to this incarnation.
     cluster: ClusterId,
     /// The highest term that a call has named.
@@ -304,7 +310,8 @@ impl Agent {
             stage: Stage::Joining(joining),
             attempts: Attempts::default(),
             measured: None,
-            leaving: false,
+            shutdown: None,
+            identity: None,
             term: Term(0),
             past: VecDeque::new(),
         };
@@ -335,6 +342,12 @@ impl Agent {
             ExecutorInput::Measured(measured) => self.measured = Some(*measured),
             ExecutorInput::Fetched { attempt, order, digest } => self.on_fetched(attempt, order, digest),
             ExecutorInput::PreDispatch { key, request } => self.on_pre_dispatch(now, key, *request),
+            ExecutorInput::ReadinessChecked { attempt, failure } => {
+                let is_news = self.attempts.readiness_checked(now, &attempt, failure.as_deref());
+                self.note_news(is_news);
+            }
+            ExecutorInput::VolumeDeleted { volume, outcome } => self.on_volume_deleted(&volume, outcome),
+            ExecutorInput::ShutdownForRestart => self.on_shutdown(now, true),
         }
 
         self.check_lease(now);
@@ -351,9 +364,12 @@ impl Agent {
     #[must_use]
     pub fn next_deadline(&self) -> Option<Time> {
         let stage = match &self.stage {
-            Stage::Joining(joining) => joining.request.due(),
+            Stage::Joining(joining) => joining.request.due().filter(|_| self.may_join()),
             Stage::Serving(serving) => {
-                Some(serving.due(&self.config).min(self.report_until().unwrap_or(Time::FAR)))
+                [Some(serving.due(&self.config)), self.report_until(), self.drain_deadline()]
+                    .into_iter()
+                    .flatten()
+                    .min()
             }
             Stage::Leaving(leaving) => Some(leaving.until.min(leaving.request.due().unwrap_or(Time::FAR))),
             Stage::Fenced { .. } | Stage::Stopped => None,
@@ -406,7 +422,15 @@ impl Agent {
     }
 
     fn restarts_locally(&self) -> bool {
-        self.is_cut_off() && !self.leaving
+        (self.is_cut_off() || matches!(self.stage, Stage::Joining(_))) && !self.is_leaving()
+    }
+
+    const fn is_leaving(&self) -> bool {
+        self.shutdown.is_some()
+    }
+
+    fn may_join(&self) -> bool {
+        !self.is_leaving() && self.attempts.has_only_survivors()
     }
 
     /// Every attempt that the agent holds, in order, with the phase that it would report.
@@ -422,7 +446,7 @@ impl Agent {
             }
             AgentInput::Call { key, call } => self.on_call(now, key, *call),
             AgentInput::Process { attempt, event } => self.on_process(now, &attempt, event),
-            AgentInput::Shutdown => self.on_shutdown(now),
+            AgentInput::Shutdown => self.on_shutdown(now, false),
         }
     }
 
@@ -436,22 +460,17 @@ impl Agent {
     }
 
     fn on_process(&mut self, now: Time, attempt: &AttemptId, event: ProcessEvent) {
-        if self.attempts.happened(now, attempt, event, &mut self.outputs)
-            && let Stage::Serving(serving) = &mut self.stage
-        {
-            serving.changed = true;
+        if event == ProcessEvent::Started {
+            self.note_volumes(attempt);
         }
+        let is_news = self.attempts.happened(now, attempt, event, &mut self.outputs);
+        self.note_news(is_news);
     }
 
-    fn on_shutdown(&mut self, now: Time) {
-        if self.leaving {
-            return;
-        }
-
-        self.leaving = true;
-        self.attempts.stop_all(now, &mut self.outputs);
+    /// Has the next heartbeat sent early if there is something new to report.
+    const fn note_news(&mut self, is_news: bool) {
         if let Stage::Serving(serving) = &mut self.stage {
-            serving.changed = true;
+            serving.changed |= is_news;
         }
     }
 
@@ -461,20 +480,18 @@ impl Agent {
         if self.restarts_locally() {
             self.attempts.restart_failed(now, self.config.slots, &mut self.outputs);
         }
-        if self.leaving
-            && let Stage::Serving(serving) = &mut self.stage
-        {
-            serving.changed |= self.attempts.stop_all(now, &mut self.outputs);
-        }
+        self.stop_for_shutdown(now);
+        self.attempts.save_results(&mut self.outputs);
 
-        let idle = !self.attempts.any_live();
+        let idle = self.attempts.is_idle(self.spared());
+        let is_leaving = self.is_leaving();
         match &mut self.stage {
-            Stage::Joining(_) if self.leaving => {
+            Stage::Joining(_) if is_leaving && idle => {
                 mark::reach(CodePath::AgentEndsUnregistered);
                 self.stop();
             }
             Stage::Joining(_) => self.join(now),
-            Stage::Serving(_) if self.leaving && idle => self.report_then_leave(now),
+            Stage::Serving(_) if is_leaving && idle => self.report_then_leave(now),
             Stage::Serving(serving) => {
                 self.attempts.start_ready(now, serving.deadline.end(), &mut self.outputs);
                 self.heartbeat(now);
@@ -496,7 +513,7 @@ impl Agent {
         }
         self.past.push_back(former);
 
-        if self.leaving {
+        if self.is_leaving() {
             mark::reach(CodePath::AgentEndsFenced);
             return self.stop();
         }
@@ -506,6 +523,7 @@ impl Agent {
     }
 
     fn stop(&mut self) {
+        self.attempts.save_results(&mut self.outputs);
         self.attempts.clear(&mut self.outputs);
         self.stage = Stage::Stopped;
         self.outputs.push_back(AgentOutput::Stop.into());

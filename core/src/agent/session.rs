@@ -2,6 +2,7 @@
 
 use super::{Agent, AgentTrace, Stage, heartbeat::Serving};
 use crate::{
+    command::LogCommand,
     config::LeaseTimes,
     limits,
     mark::{self, CodePath},
@@ -9,7 +10,10 @@ use crate::{
     types::{ExecutorId, Incarnation, RequestKey, SessionId, Term, Time},
 };
 use core::time::Duration;
-use quorate_proto::v1::{self as pb, client_reply, client_request};
+use quorate_proto::{
+    v1::{self as pb, client_reply, client_request},
+    v2,
+};
 
 /// One change through a session of its own: opens the session, sends the request, and repeats it until there is an answer.
 #[derive(Clone, Debug)]
@@ -129,11 +133,16 @@ impl SessionRequest {
 pub(super) struct Joining {
     pub(super) request: SessionRequest,
     pub(super) incarnation: Incarnation,
+    /// The request of `quorate.v2` that was sent in this session. A retry must be the same request.
+    sent: Option<Box<v2::RegisterExecutorRequest>>,
+    /// The masters have rejected that request as unknown, so the next one is of `quorate.v1`.
+    falls_back: bool,
 }
 
 impl Joining {
     pub(super) fn new(incarnations: &mut Rng, now: Time) -> Self {
-        Self { request: SessionRequest::new(now), incarnation: Incarnation(incarnations.any().max(1)) }
+        let incarnation = Incarnation(incarnations.any().max(1));
+        Self { request: SessionRequest::new(now), incarnation, sent: None, falls_back: false }
     }
 }
 
@@ -159,29 +168,46 @@ impl Agent {
     /// Sends the next request that registering needs, if it is due.
     pub(super) fn join(&mut self, now: Time) {
         let Stage::Joining(joining) = &self.stage else { return };
-        if !joining.request.is_due(now) {
+        if !joining.request.is_due(now) || !self.may_join() {
             return;
         }
 
-        let body = match joining.request.session {
-            None => open_session(self.config.session_ms),
-            Some(session) => client_request::Body::RegisterExecutor(pb::RegisterExecutorRequest {
-                request_id: SessionRequest::request_id(session),
-                name: self.config.name.clone(),
-                address: self.config.address.clone(),
-                slots: self.config.slots,
-                incarnation: joining.incarnation.0,
-                labels: self.config.labels.clone(),
-                ended_executor: self.past.back().map_or(0, |(executor, _)| executor.0),
-                ended_incarnation: self.past.back().map_or(0, |(_, incarnation)| incarnation.0),
-                directory: self.config.directory,
-            }),
+        let key = match joining.request.session {
+            None => self.ask(open_session(self.config.session_ms), timeout()),
+            Some(session) => self.ask_to_register(now, session),
         };
-
-        let key = self.ask(body, timeout());
         if let Stage::Joining(joining) = &mut self.stage {
             joining.request.sent(now, key);
         }
+    }
+
+    fn ask_to_register(&mut self, now: Time, session: SessionId) -> RequestKey {
+        let Stage::Joining(joining) = &mut self.stage else { unreachable!("only a joining agent registers") };
+        let released = pb::RegisterExecutorRequest {
+            request_id: SessionRequest::request_id(session),
+            name: self.config.name.clone(),
+            address: self.config.address.clone(),
+            slots: self.config.slots,
+            incarnation: joining.incarnation.0,
+            labels: self.config.labels.clone(),
+            ended_executor: self.past.back().map_or(0, |(executor, _)| executor.0),
+            ended_incarnation: self.past.back().map_or(0, |(_, incarnation)| incarnation.0),
+            directory: self.config.directory,
+        };
+
+        let request = match joining.sent.take() {
+            None if !joining.falls_back => self.join_request(now, released.clone()).map(Box::new),
+            sent => sent,
+        };
+        let Some(request) = request else {
+            return self.ask(client_request::Body::RegisterExecutor(released), timeout());
+        };
+
+        let key = self.ask_v2((*request).clone().into(), timeout());
+        if let Stage::Joining(joining) = &mut self.stage {
+            joining.sent = Some(request);
+        }
+        key
     }
 
     pub(super) fn on_join_reply(&mut self, now: Time, key: RequestKey, reply: Option<pb::ClientReply>) {
@@ -204,8 +230,21 @@ impl Agent {
                 // A late copy of the old request may still be applied, and must not be taken for the next one.
                 joining.incarnation = Incarnation(self.incarnations.any().max(1));
                 let code = refusal.code();
+
+                // Masters below feature level 11 reject a request that is valid.
+                let sent = joining.sent.take();
+                let is_valid =
+                    |sent: Box<v2::RegisterExecutorRequest>| LogCommand::from_v2(&(*sent).into()).is_ok();
+                let falls_back = code == pb::RefusalCode::Invalid && sent.is_some_and(is_valid);
+                joining.falls_back = falls_back;
+                if falls_back || code == pb::RefusalCode::Stale {
+                    self.attempts.abandon_all(now, &mut self.outputs);
+                }
+
                 if code != pb::RefusalCode::SessionExpired {
-                    self.trace(AgentTrace::Refused { code, message: refusal.message });
+                    if !falls_back {
+                        self.trace(AgentTrace::Refused { code, message: refusal.message });
+                    }
                     self.close(session);
                 }
             }
@@ -222,7 +261,8 @@ impl Agent {
     }
 
     fn registered(&mut self, now: Time, reply: &pb::RegisterExecutorReply) {
-        let Stage::Joining(Joining { request, incarnation }) = &self.stage else { return };
+        let Stage::Joining(Joining { request, incarnation, sent, .. }) = &self.stage else { return };
+        let has_sent_identity = sent.is_some();
         let sent = request.first_sent.unwrap_or_default();
         let executor = ExecutorId(reply.executor);
         let ttl = Duration::from_millis(reply.ttl_ms);
@@ -241,6 +281,8 @@ impl Agent {
         self.term = Term(0);
         self.stage = Stage::Serving(Serving::new(executor, *incarnation, ttl, sent, now));
         self.trace(AgentTrace::Registered { executor });
+        self.identity_registered(has_sent_identity);
+        self.attempts.stop_unproven(now, &mut self.outputs);
         self.close(session);
     }
 
@@ -256,8 +298,12 @@ impl Agent {
         let Stage::Serving(serving) = &mut self.stage else { return };
         let whole = Duration::from_millis(limits::AGENT_LEAVE_MS);
         let report_by = *serving.report_by.get_or_insert(now + whole / 2);
-        if !self.attempts.is_empty() && now < report_by {
+        if self.attempts.any_ended() && now < report_by {
             return self.heartbeat(now);
+        }
+        // The executor's next process takes over the registration with the attempts that are left.
+        if self.attempts.any_live() {
+            return self.stop();
         }
 
         mark::reach_if(!self.attempts.is_empty(), CodePath::AgentLeavesUnheard);

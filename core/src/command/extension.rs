@@ -124,7 +124,7 @@ fn port_variables(job: &pb::JobSpecification, extension: &pb::JobExtension) -> C
 }
 
 /// Refuses a name that none of the job's ports has.
-fn require_port(field: &str, name: &str, extension: &pb::JobExtension) -> Checked<()> {
+pub(super) fn require_port(field: &str, name: &str, extension: &pb::JobExtension) -> Checked<()> {
     let names = Vec::from_iter(extension.ports.iter().map(|port| port.name.as_str()));
     let right = if names.is_empty() {
         "the job has no `ports`".to_owned()

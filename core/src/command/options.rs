@@ -59,7 +59,7 @@ pub(super) fn with_tail(
     number("first_port", options.first_port, 1, (1 << 16) - tasks, 0)?;
     let has_port =
         options.first_port != 0 || extension.main_port().is_some() || !extension.health_port.is_empty();
-    options.health.iter_mut().try_for_each(|check| health(check, has_port))?;
+    options.health.iter_mut().try_for_each(|check| health("health", check, has_port))?;
     if job.r#type() == JobType::Service {
         update(options.update.get_or_insert_default())?;
     }
@@ -274,26 +274,29 @@ fn inputs(job: &pb::JobSpecification, options: &pb::JobOptions) -> Checked<()> {
     Ok(())
 }
 
-fn health(check: &mut pb::HealthCheck, has_port: bool) -> Checked<()> {
+/// Checks the `health` or the `readiness` of a job, as `field` says, and fills in its defaults.
+pub(super) fn health(field: &str, check: &mut pb::HealthCheck, has_port: bool) -> Checked<()> {
     let path = &check.http;
+    let key = |name: &str| format!("{field}.{name}");
     if check.argv.is_empty() {
         let is_path =
             path.is_empty() || (path.starts_with('/') && path.bytes().all(|byte| byte.is_ascii_graphic()));
-        require(is_path, &format!("health.http is \"{path:.80}\": it must be a path such as \"/health\""))?;
+        require(is_path, &format!("{field}.http is \"{path:.80}\": it must be a path such as \"/health\""))?;
         require(
             check.port != 0 || has_port,
-            "health.port is missing: name it, or give the job a port named http",
+            &format!("{field}.port is missing: name it, or give the job a port named http"),
         )?;
-        number("health.port", check.port, 1, u16::MAX.into(), 0)?;
+        number(&key("port"), check.port, 1, u16::MAX.into(), 0)?;
     } else {
-        check_argv("health.argv", &check.argv)?;
-        require(path.is_empty() && check.port == 0, "health has a command and a path or port: choose one")?;
+        check_argv(&key("argv"), &check.argv)?;
+        let is_alone = path.is_empty() && check.port == 0;
+        require(is_alone, &format!("{field} has a command and a path or port: choose one"))?;
     }
 
-    check.interval_ms = number("health.interval_ms", check.interval_ms, 10, OPTION_MS, 2_000)?;
-    check.timeout_ms = number("health.timeout_ms", check.timeout_ms, 10, OPTION_MS, 2_000)?;
-    check.start_within_ms = number("health.start_within_ms", check.start_within_ms, 10, OPTION_MS, 60_000)?;
-    check.failures = number("health.failures", check.failures, 1, 1_000, 3)?;
+    check.interval_ms = number(&key("interval_ms"), check.interval_ms, 10, OPTION_MS, 2_000)?;
+    check.timeout_ms = number(&key("timeout_ms"), check.timeout_ms, 10, OPTION_MS, 2_000)?;
+    check.start_within_ms = number(&key("start_within_ms"), check.start_within_ms, 10, OPTION_MS, 60_000)?;
+    check.failures = number(&key("failures"), check.failures, 1, 1_000, 3)?;
     Ok(())
 }
 

@@ -47,6 +47,8 @@ pub(crate) enum Purpose {
     TendCatalog,
     /// Assigns segments to query nodes.
     PlaceSegments,
+    /// Records the news about one executor's identity, readiness checks and volumes.
+    ExecutorReport(ExecutorId),
 }
 
 impl Purpose {

@@ -1,7 +1,7 @@
 //! Validates the requests of both API packages, and turns those that change the state into commands.
 
 use super::{
-    LogCommand, RequestId, alarms, catalog, configuration, definition, engine,
+    LogCommand, RequestId, alarms, catalog, configuration, definition, engine, executors,
     field::{Checked, above_zero, job_id, number, value},
     jobs, keys, members, participants, places, sources, specification, users, validate,
 };
@@ -166,7 +166,8 @@ impl LogCommand {
         Ok(Some((id, command)))
     }
 
-    /// Like [`from_v1`](Self::from_v1), for a `quorate.v2` request.
+    /// Like [`from_v1`](Self::from_v1), for a `quorate.v2` request. The registration of an executor gets the
+    /// default lease times.
     ///
     /// # Errors
     /// A refusal that names the field, its value, and what would be right.
@@ -178,6 +179,8 @@ impl LogCommand {
 
         let command = match &request.body {
             Some(BodyV2::ApplyJob(it)) => apply_job(it)?,
+            Some(BodyV2::RegisterExecutor(it)) => executors::join(it)?,
+            Some(BodyV2::DeleteVolume(it)) => executors::delete_volume(it)?,
             Some(BodyV2::Skip(it)) => {
                 Self::Skip { request: Box::new(sources::skip(it)?), report: None, progress: None }
             }

@@ -17,6 +17,7 @@
 
 use super::{
     Expected,
+    definition::definition_level,
     properties::{
         catalog_grows, catalog_level, jobs_grow, jobs_level, keys_grow, keys_level, registration_level,
         sources_grow, sources_level,
@@ -24,8 +25,8 @@ use super::{
 };
 use crate::{
     level::{
-        EARLY_RENEWALS_LEVEL, FIRST_LEVEL, JOBS_LEVEL, KEYS_LEVEL, OPERATED_LEVEL, TIMESTAMPS_LEVEL,
-        USERS_LEVEL, V2_LEVEL,
+        EARLY_RENEWALS_LEVEL, FIRST_LEVEL, IDENTITY_LEVEL, JOBS_LEVEL, KEYS_LEVEL, OPERATED_LEVEL,
+        TIMESTAMPS_LEVEL, USERS_LEVEL, V2_LEVEL,
     },
     types::{
         AttemptId, ExecutorId, Incarnation, JobId, LeaseId, NodeId, Revision, SessionId, StorageId, Timestamp,
@@ -194,6 +195,26 @@ macro_rules! with_commands {
             ReportImages { executor: ExecutorId as plain, reports: Vec<v2::ImageReport> as messages }
                 => 258, (Jobs, V2_LEVEL, Masters, grows: false, reads_values: false);
 
+            /// Registers an executor that has a durable identity, and reconciles what it still has.
+            JoinExecutor {
+                request: Box<v2::RegisterExecutorRequest> as message,
+                ttl_ms: u64 as plain,
+                grace_ms: u64 as plain,
+            }
+                => 259, (Jobs, IDENTITY_LEVEL, Session, grows: false, reads_values: false);
+
+            /// Records the news in the heartbeat of an executor that has a durable identity.
+            ReportExecutor {
+                executor: ExecutorId as plain,
+                incarnation: Incarnation as plain,
+                report: Box<v2::ExecutorReport> as message,
+            }
+                => 260, (Jobs, IDENTITY_LEVEL, Masters, grows: false, reads_values: false);
+
+            /// Starts to delete a volume, or forgets it.
+            DeleteVolume { request: Box<v2::DeleteVolumeRequest> as message }
+                => 261, (Jobs, IDENTITY_LEVEL, Session, grows: false, reads_values: false);
+
             // Jobs.
 
             /// Creates a job that never changes.
@@ -235,7 +256,8 @@ macro_rules! with_commands {
                 request: Box<pb::ApplyJobRequest> as message,
                 tail: Option<Box<v2::JobDefinition>> as optional_message,
             }
-                => 256, (Jobs, V2_LEVEL, Session, grows: true, reads_values: false);
+                => 256, (Jobs, definition_level(request.specification.as_ref(), tail.as_deref()), Session,
+                    grows: true, reads_values: false);
 
             // The catalog.
 

@@ -75,6 +75,15 @@ pub(super) fn compare_and_set(request: &pb::CompareAndSetRequest) -> Checked<Log
 }
 
 pub(super) fn register(request: &pb::RegisterExecutorRequest, lease: &LeaseTimes) -> Checked<LogCommand> {
+    Ok(LogCommand::RegisterExecutor {
+        request: registration(request)?,
+        ttl_ms: milliseconds(lease.ttl),
+        grace_ms: milliseconds(lease.grace),
+    })
+}
+
+/// Checks a registration, and returns it as it goes into the log.
+pub(super) fn registration(request: &pb::RegisterExecutorRequest) -> Checked<pb::RegisterExecutorRequest> {
     let characters = request.name.chars().count();
     if characters == 0 || characters > EXECUTOR_NAME_CHARACTERS {
         let message =
@@ -89,13 +98,7 @@ pub(super) fn register(request: &pb::RegisterExecutorRequest, lease: &LeaseTimes
     above_zero("incarnation", request.incarnation)?;
 
     let labels = labels(&request.labels)?;
-    let request = pb::RegisterExecutorRequest { request_id: None, labels, ..request.clone() };
-
-    Ok(LogCommand::RegisterExecutor {
-        request,
-        ttl_ms: milliseconds(lease.ttl),
-        grace_ms: milliseconds(lease.grace),
-    })
+    Ok(pb::RegisterExecutorRequest { request_id: None, labels, ..request.clone() })
 }
 
 /// Checks the labels of an executor, and returns them sorted by name.

@@ -22,7 +22,7 @@ use crate::{
     command::{LogCommand, Purpose},
     config::Config,
     fingerprint::Fingerprint,
-    level::{EARLY_RENEWALS_LEVEL, KEYS_LEVEL, TIMESTAMPS_LEVEL, V2_LEVEL},
+    level::{EARLY_RENEWALS_LEVEL, IDENTITY_LEVEL, KEYS_LEVEL, TIMESTAMPS_LEVEL, V2_LEVEL},
     limits,
     mark::{self, CodePath},
     state::{RecordId, State, Timers},
@@ -442,6 +442,22 @@ impl LeaderState {
 
         let is_due = !reports.is_empty() && state.write_level() >= V2_LEVEL && self.can_propose(kind);
         is_due.then_some((kind, LogCommand::ReportImages { executor, reports }))
+    }
+
+    /// The command for the news in an executor's report, unless such a command is in flight.
+    pub(crate) fn executor_report(
+        &self,
+        state: &State,
+        (executor, incarnation): (ExecutorId, Incarnation),
+        report: &v2::ExecutorReport,
+    ) -> Option<(Purpose, LogCommand)> {
+        let kind = Purpose::ExecutorReport(executor);
+        if state.write_level() < IDENTITY_LEVEL || !self.can_propose(kind) {
+            return None;
+        }
+
+        let report = Box::new(state.executor_news(executor, report)?);
+        Some((kind, LogCommand::ReportExecutor { executor, incarnation, report }))
     }
 
     /// The command that puts the ticks of heartbeats into their feeds, if they have grown enough and none is in flight.

@@ -87,6 +87,7 @@ impl Node {
             _ if caller.master => !command.is_of_masters(),
             LogCommand::OpenSession { .. }
             | LogCommand::RegisterExecutor { .. }
+            | LogCommand::JoinExecutor { .. }
             | LogCommand::Users { .. } => true,
             _ => !caller.user.is_empty(),
         };

@@ -68,7 +68,7 @@ impl Node {
         {
             let mut request = Box::<v2::PreDispatchRequest>::default();
             request.released = Some(released.clone());
-            request.tail = Some(tail.clone());
+            request.tail = Some(tail);
             return NodeOutput::PreDispatch { key, address, request };
         }
         Output::Call { key, address, call: Box::new(call) }.into()

@@ -4,6 +4,7 @@ use super::{Node, cold::Task, refuse::refusal, waiting::Requester};
 use crate::{
     level::V2_LEVEL,
     mark::{self, CodePath},
+    query::Response,
     types::{ExecutorId, Incarnation, LeaseId, SessionId, Time},
 };
 use quorate_proto::{
@@ -66,10 +67,11 @@ impl Node {
         let known = level.or(self.state.awaits_level(id).then_some(V2_LEVEL - 1));
         let new_level = known.and_then(|level| lead.executor_level(&self.state, (id, incarnation), level));
         let images = extension.and_then(|extension| lead.images(&self.state, id, &extension.images));
-        if let Some((kind, command)) = lead.attempt_reports(&self.state, request) {
-            self.propose_tracked(kind, command);
-        }
-        for (kind, command) in new_level.into_iter().chain(images) {
+        let report = extension.and_then(|extension| extension.report.as_deref());
+        let news = report.and_then(|report| lead.executor_report(&self.state, (id, incarnation), report));
+        let attempts = lead.attempt_reports(&self.state, request);
+        // A task that is no longer ready must not be published when it comes online, so readiness goes first.
+        for (kind, command) in [news, attempts, new_level, images].into_iter().flatten() {
             self.propose_tracked(kind, command);
         }
 
@@ -88,10 +90,10 @@ impl Node {
         };
         mark::reach_if(failure.is_some(), CodePath::HeartbeatNeedsSecret);
         if failure.is_none() || !self.defer(requester, again()) {
-            self.answer_from_state(
-                requester,
-                pb::ClientReply { index, body: Some(client_reply::Body::Heartbeat(reply)) }.into(),
-            );
+            let mut tail = v2::ReplyTail::default();
+            tail.executor_orders = report.and_then(|it| self.state.executor_orders(id, it.asks_for_files));
+            let reply = pb::ClientReply { index, body: Some(client_reply::Body::Heartbeat(reply)) };
+            self.answer_from_state(requester, Response::new(reply, tail));
         }
         Ok(())
     }

@@ -180,6 +180,10 @@ impl Node {
         let mut command = self.command_to_propose(request, command)?;
         match &mut command {
             LogCommand::OpenSession { .. } => self.close_idle_session(),
+            LogCommand::JoinExecutor { ttl_ms, grace_ms, .. } => {
+                let lease = self.config.executor_lease;
+                (*ttl_ms, *grace_ms) = (lease.ttl.as_millis() as u64, lease.grace.as_millis() as u64);
+            }
             LogCommand::Skip { request, report, progress } => {
                 (*report, *progress) = self.last_report(request)?;
             }

@@ -217,6 +217,16 @@ records::kinds! {
         PreemptionSweep(()) = "preemption-sweep": v2::PreemptionSweep;
         /// `early-renewals/`
         EarlyRenewals(()) = "early-renewals": v2::EarlyRenewals;
+        /// `executor-identities/<executor>`
+        ExecutorIdentity(ExecutorId) = "executor-identities": v2::ExecutorIdentity;
+        /// `holdovers/<job>/<number>/<executor>`
+        Holdover((TaskKey, ExecutorId)) = "holdovers": v2::Holdover;
+        /// `stranded-resources/<serial>`
+        StrandedResource(Index) = "stranded-resources": v2::StrandedResource;
+        /// `readiness/<job>/<number>`
+        Readiness(TaskKey) = "readiness": v2::TaskReadiness;
+        /// `volumes/<job>/<number>/<directory>/<name>`
+        Volume((TaskKey, u64, String)) = "volumes": v2::Volume;
     }
 }
 

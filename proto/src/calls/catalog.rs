@@ -73,6 +73,14 @@ impl CallV2 for v2::GetVersionRequest {
     }
 }
 
+impl CallV2 for v2::ListVolumesRequest {
+    type Reply = v2::ListVolumesReply;
+
+    fn reply(reply: Reply) -> Option<Self::Reply> {
+        reply.tail?.volumes
+    }
+}
+
 impl CallV2 for v2::JoinRequest {
     type Reply = v1::Participant;
 

@@ -2,7 +2,7 @@
 
 use super::{Attempt, AttemptState, Attempts, Launch, Outputs};
 use crate::{
-    agent::health::Health,
+    agent::{health::Health, readiness::Readiness},
     backoff,
     mark::{self, CodePath},
     types::{AttemptId, Time},
@@ -30,9 +30,14 @@ impl Restarts {
 
 impl Attempt {
     /// Whether it is to run without a lease. One that is stopped for its health is.
-    fn runs_on(&self) -> bool {
+    pub(super) fn runs_on(&self) -> bool {
         let is_wanted = self.named && (!self.stopped || self.health_failure.is_some());
         self.started && is_wanted && self.launch.as_ref().is_some_and(Launch::outlives_lease)
+    }
+
+    /// Whether the executor starts it again if it fails. The failure of a batch task is a result, which the masters count.
+    pub(super) fn restarts_locally(&self) -> bool {
+        self.runs_on() && !self.is_batch()
     }
 }
 
@@ -45,7 +50,7 @@ impl Attempts {
     pub(in crate::agent) fn kill_leased(&mut self, outputs: &mut Outputs) {
         let leased = self.all.iter().filter(|(_, attempt)| !attempt.runs_on());
         for id in Vec::from_iter(leased.map(|(id, _)| id.clone())) {
-            self.kill(&id, outputs);
+            self.fence(&id, outputs);
         }
     }
 
@@ -54,7 +59,7 @@ impl Attempts {
     pub(in crate::agent) fn reports_while_cut_off(&self) -> Vec<pb::AttemptReport> {
         let report = |(id, attempt): (&AttemptId, &Attempt)| {
             let report = attempt.report(id);
-            if !attempt.runs_on() || attempt.is_healthy() {
+            if !attempt.restarts_locally() || attempt.is_healthy() {
                 return report;
             }
             pb::AttemptReport {
@@ -80,7 +85,7 @@ impl Attempts {
     fn failed(&self, slots: u32) -> impl Iterator<Item = (&AttemptId, &Attempt)> {
         self.all.iter().filter(move |(id, attempt)| {
             attempt.is_ended()
-                && attempt.runs_on()
+                && attempt.restarts_locally()
                 && self.newest(&id.task) == Some(id.epoch)
                 && self.slots_used() + u64::from(attempt.slots) <= slots.into()
         })
@@ -100,6 +105,7 @@ impl Attempts {
         let launch = attempt.launch.clone().expect("an attempt that runs on has its launch");
 
         attempt.health = launch.specification.options().health.as_ref().map(Health::new);
+        attempt.readiness.iter_mut().for_each(Readiness::restart);
         attempt.state = AttemptState::Starting;
         outputs.push_back(launch.start(id, Time::FAR));
     }

@@ -30,6 +30,11 @@ pub(in crate::agent) struct HandedAttempt {
     failed_checks: u32,
     #[prost(oneof = "Stage", tags = "10, 11, 12, 13, 14, 15, 16")]
     stage: Option<Stage>,
+    /// The phase does not show this for an attempt that has never been ready.
+    #[prost(bool, tag = "17")]
+    has_passed_health: bool,
+    #[prost(string, optional, tag = "18")]
+    readiness: Option<String>,
 }
 
 /// An [`AttemptState`], with its time if it has one.
@@ -87,6 +92,8 @@ impl Attempts {
                 stopped: attempt.stopped,
                 health_failure: attempt.health_failure.clone(),
                 failed_checks: attempt.health.as_ref().map_or(0, |health| health.failures),
+                has_passed_health: attempt.health.as_ref().is_some_and(|health| health.has_passed),
+                readiness: attempt.readiness.as_ref().and_then(|readiness| readiness.verdict.clone()),
             })
         });
         handed.collect()
@@ -120,8 +127,15 @@ impl Attempts {
             Stage::Running(since) => {
                 if let Some(health) = &mut attempt.health {
                     health.start(Time(since));
-                    health.has_passed = report.phase() == pb::AttemptPhase::Running;
+                    health.has_passed =
+                        handed.has_passed_health || report.phase() == pb::AttemptPhase::Running;
                     health.failures = handed.failed_checks;
+                }
+                if let Some(readiness) = &mut attempt.readiness {
+                    readiness.start(now);
+                    readiness.was_ready = report.phase() == pb::AttemptPhase::Running
+                        || handed.readiness.as_deref() == Some("");
+                    readiness.verdict = handed.readiness;
                 }
                 AttemptState::Running
             }

@@ -16,6 +16,7 @@ use quorate_proto::v1 as pb;
 pub(crate) fn record(tables: &Tables, view: &View<'_>, key: &RecordId) -> Result<(), String> {
     match key {
         RecordId::Executor(id) => check_executor(tables, view, *id),
+        RecordId::Holdover((_, id)) => check_executor(tables, view, *id),
         RecordId::Job(id) => check_job(tables, id),
         RecordId::Lease(id) => check_lease(tables, view, *id),
         RecordId::Task(key) => check_task(tables, key),
@@ -61,12 +62,15 @@ fn check_lease(tables: &Tables, view: &View<'_>, id: LeaseId) -> Result<(), Stri
 fn check_executor(tables: &Tables, view: &View<'_>, id: ExecutorId) -> Result<(), String> {
     let ledger = &tables.jobs.slots;
     let Some(executor) = tables.fleet.get(id) else {
-        let holds = ledger.held(id).next().is_some();
+        let holds = ledger.held(id).next().is_some()
+            || tables.holdovers.on(id).next().is_some()
+            || tables.fleet.identities.contains_key(&id);
         return if holds { Err(format!("executor {id} is gone, and holds tasks")) } else { Ok(()) };
     };
 
     let held = ledger.held(id).filter_map(|key| Some(tables.jobs.need_of(key, tables.jobs.task(key)?).slots));
     let claimed = tables.service_claims.on(id).map(|(_, it)| it.slots);
+    let claimed = claimed.chain(tables.holdovers.on(id).filter_map(|(_, it)| Some(it.room.as_ref()?.slots)));
     let used = held.chain(tables.jobs.reservations.on(id).map(|(_, it)| it.slots)).chain(claimed).sum();
     if !ledger.slots_agree(executor, used) {
         return Err(format!(

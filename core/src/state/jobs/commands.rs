@@ -3,10 +3,10 @@
 use super::{
     controller::{self, apply, images, runs},
     engine::{self, job_store},
-    fleet::{self, attempts, drain, levels, report},
+    fleet::{self, attempts, drain, exchange, levels, report, returns},
     job_types,
-    lifecycle::job,
-    placement::projects,
+    lifecycle::{job, volumes},
+    placement::{self, projects},
     reconcile,
     tables::Txn,
 };
@@ -15,7 +15,7 @@ use crate::{
     level::OPERATED_LEVEL,
     limits::DRAIN_DEADLINE_MS,
     refuse::invalid,
-    state::feature::{Handled, Outcome, not_mine},
+    state::feature::{Handled, Outcome, done, not_mine},
     types::{ExecutorId, JobId},
 };
 use pb::{ExecutorDrain, change_registry_request::Change, client_reply::Body as Reply, client_request::Body};
@@ -25,10 +25,18 @@ use quorate_proto::{v1 as pb, v2};
 pub(crate) fn apply(txn: &mut Txn<'_>, command: LogCommand) -> Handled {
     Handled::Answered(match command {
         LogCommand::RegisterExecutor { request, ttl_ms, grace_ms } => {
-            let outcome = fleet::register(txn, request, ttl_ms, grace_ms);
+            let outcome = fleet::register(txn, request, (ttl_ms, grace_ms), None);
+            reconcile::run(txn);
+            outcome.map(|id| {
+                Reply::RegisterExecutor(pb::RegisterExecutorReply { executor: id.0, ttl_ms, grace_ms })
+            })
+        }
+        LogCommand::JoinExecutor { request, ttl_ms, grace_ms } => {
+            let outcome = returns::join(txn, *request, ttl_ms, grace_ms);
             reconcile::run(txn);
             outcome
         }
+        LogCommand::DeleteVolume { request } => delete_volume(txn, &request),
         LogCommand::DeregisterExecutor { executor, incarnation } => {
             let outcome = fleet::deregister(txn, executor, incarnation);
             reconcile::run(txn);
@@ -68,6 +76,11 @@ fn apply_internal(txn: &mut Txn<'_>, command: LogCommand) -> Handled {
                 return Handled::Done;
             }
         }
+        LogCommand::ReportExecutor { executor, incarnation, report } => {
+            if !exchange::apply(txn, executor, incarnation, *report) {
+                return Handled::Done;
+            }
+        }
         LogCommand::ReportImages { executor, reports } => images::apply_reports(txn, executor, reports),
         other => not_mine(&other),
     }
@@ -103,6 +116,14 @@ fn drain_executor(txn: &mut Txn<'_>, id: ExecutorId, how: ExecutorDrain, deadlin
     let tables = txn.tables();
     let executor = tables.fleet.get(id).map(|executor| fleet::status(tables, executor, false));
     Ok(Reply::DrainExecutor(pb::DrainExecutorReply { executor }))
+}
+
+fn delete_volume(txn: &mut Txn<'_>, request: &v2::DeleteVolumeRequest) -> Outcome {
+    volumes::delete(txn, request)?;
+    // The volume's task no longer waits for that executor.
+    placement::postpone(txn);
+    reconcile::run(txn);
+    Ok(done())
 }
 
 /// Removes an executor for good: from feature level 2 on, after a drain.

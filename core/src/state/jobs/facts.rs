@@ -1,6 +1,8 @@
 //! Jobs and tasks as the rules see them: the released messages, with typed facts beside them.
 
 use crate::{
+    command::definition_level,
+    level::IDENTITY_LEVEL,
     state::records::Stored,
     types::{ClusterTime, Epoch, ExecutorId},
 };
@@ -132,6 +134,11 @@ impl<'a> SpecificationRef<'a> {
     /// Whether this is a service that is scaled to no tasks.
     pub(crate) const fn is_scaled_to_zero(self) -> bool {
         self.released.tasks == 0
+    }
+
+    /// Whether the job has options that need executors with a durable identity.
+    pub(crate) fn needs_identity(self) -> bool {
+        definition_level(Some(self.released), self.tail()) >= IDENTITY_LEVEL
     }
 
     pub(crate) fn starts_first(self) -> bool {

@@ -9,7 +9,7 @@
 //! | `states` | the state machines of jobs, tasks and executors, and what their states mean |
 //! | `slots`, `legacy` | the ledger of slots, and the frozen placer of submitted jobs |
 //! | `tables` | the indexes over all records |
-//! | `lifecycle` | single steps: create, assign, cancel, end, delete |
+//! | `lifecycle` | single steps: create, assign, cancel, end, delete; holdovers, readiness and volumes |
 //! | `placement`, `job_types` | which executor gets a task; projects and registered types |
 //! | `preemption` | which tasks are stopped for others of higher priority |
 //! | `controller` | applied jobs: versions, rollouts, restarts, dependencies, runs, time limits, system jobs |
@@ -44,6 +44,7 @@ mod states;
 mod tables;
 mod tails;
 mod timers;
+mod volumes;
 mod waiting;
 
 pub(crate) use facts::{Job, JobVersion, Task};
@@ -60,13 +61,16 @@ use super::{
 };
 use crate::{
     command::{LogCommand, Purpose},
-    level::{EXTENDED_LEVEL, JOBS_LEVEL, OPERATED_LEVEL, PREEMPTION_LEVEL, SAFEGUARDS_LEVEL, V2_LEVEL},
+    level::{
+        EXTENDED_LEVEL, IDENTITY_LEVEL, JOBS_LEVEL, OPERATED_LEVEL, PREEMPTION_LEVEL, SAFEGUARDS_LEVEL,
+        V2_LEVEL,
+    },
     query::Query,
     types::{ClusterTime, ExecutorId, LeaseId},
 };
 use controller::{restart, trial};
 use fleet::{desired, drain, levels, report};
-use lifecycle::{ports, reservations};
+use lifecycle::{ports, readiness, reservations};
 use pb::{client_reply::Body as Reply, lease::Holder};
 use quorate_proto::{v1 as pb, v2};
 
@@ -81,6 +85,7 @@ impl Feature for Tables {
         drain::remove_empty(txn);
         // Before keys are published, so that those restart nothing.
         restart::follow_secrets(txn);
+        readiness::forget_ended(txn);
         discovery::follow(txn);
     }
 
@@ -100,6 +105,11 @@ impl Feature for Tables {
             Query::PlanJob(request) => self.plan_job(view, request),
             Query::PlanDefinition(request) => self.plan_definition(view, request, tail),
             Query::GetVersion(request) => return Some(self.get_version(request, tail).map(|()| None)),
+            Query::ListVolumes(request) => {
+                let list =
+                    view.require_reached(IDENTITY_LEVEL).and_then(|()| volumes::list(self, rights, request));
+                return Some(list.map(|list| tail.volumes = Some(list)).map(|()| None));
+            }
             Query::DescribeJob(request) => self.describe_job(request),
             Query::LocateAttempt(request) => self.locate_attempt(request),
             Query::ListEndpoints(request) => {
@@ -143,12 +153,18 @@ impl Feature for Tables {
     }
 
     fn lease_claim(&self, command: &LogCommand) -> Option<LeaseClaim> {
-        let LogCommand::RegisterExecutor { request, .. } = command else { return None };
+        let (request, taken_over) = match command {
+            LogCommand::RegisterExecutor { request, .. } => (request, None),
+            LogCommand::JoinExecutor { request, .. } => {
+                (request.released.as_ref()?, fleet::returns::former_registration(self, request))
+            }
+            _ => return None,
+        };
 
         let ended = self.fleet.get(ExecutorId(request.ended_executor));
-        let replaces =
-            ended.filter(|it| it.incarnation == request.ended_incarnation).map(|it| LeaseId(it.lease));
-        Some(LeaseClaim::Executor { replaces })
+        let ended = ended.filter(|it| it.incarnation == request.ended_incarnation);
+        let replaced = taken_over.and_then(|id| self.fleet.get(id)).or(ended);
+        Some(LeaseClaim::Executor { replaces: replaced.map(|it| LeaseId(it.lease)) })
     }
 
     fn outlives_lease(&mut self, txn: &mut ApplyTxn<'_>, lease: &pb::Lease) -> bool {
@@ -170,6 +186,7 @@ impl Feature for Tables {
         controller::downgrade_blocker(self, level)
             .or_else(|| controller::extension_blocker(self, level))
             .or_else(|| controller::tail_blocker(self, level))
+            .or_else(|| controller::identity_blocker(self, level))
             .or_else(|| fleet::downgrade_blocker(self, level))
             .or_else(|| preemption::downgrade_blocker(self, level))
     }
@@ -187,6 +204,14 @@ impl Feature for Tables {
     fn leave_level(&mut self, txn: &mut ApplyTxn<'_>, level: u32) {
         let txn = &mut txn.with(self);
 
+        if level == IDENTITY_LEVEL {
+            let had_holdovers = !txn.tables().holdovers.all.is_empty();
+            fleet::forget_identities(txn);
+            // Tasks may have waited for their capacity.
+            if had_holdovers {
+                placement::postpone(txn);
+            }
+        }
         if level == V2_LEVEL {
             levels::forget_all(txn);
             fleet::lost::forget_all(txn);

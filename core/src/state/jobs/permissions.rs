@@ -3,6 +3,7 @@
 use super::{
     controller::apply,
     facts::{Job, Specification, SpecificationRef},
+    fleet::returns,
     lifecycle::progress::find,
     tables::Tables,
 };
@@ -34,6 +35,14 @@ pub(crate) fn authorize_command(
     Some(match command {
         LogCommand::RegisterExecutor { request, .. } => may_claim(view, rights, &request.labels)
             .and_then(|()| has_registered(tables, view, rights, request.ended_executor)),
+        LogCommand::JoinExecutor { request, .. } => {
+            let registration = request.released.as_ref()?;
+            let taken_over = returns::former_registration(tables, request).map_or(0, |id| id.0);
+            may_claim(view, rights, &registration.labels)
+                .and_then(|()| has_registered(tables, view, rights, registration.ended_executor))
+                .and_then(|()| has_registered(tables, view, rights, taken_over))
+        }
+        LogCommand::DeleteVolume { request } => rights.job(Write, &request.id.as_ref()?.job),
         LogCommand::DeregisterExecutor { executor, .. } => may_execute(tables, view, rights, executor.0),
         LogCommand::RemoveExecutor { .. } | LogCommand::DrainExecutor { .. } => {
             rights.area(Write, Area::Executors)
@@ -99,6 +108,8 @@ pub(crate) fn authorize_query(
         Query::GetVersion(it) => rights.job(Read, &it.id),
         Query::ListEndpoints(it) if it.job.is_empty() => rights.part_of(Read, Area::Jobs),
         Query::ListEndpoints(it) => rights.job(Read, &it.job),
+        Query::ListVolumes(it) if it.job.is_empty() => rights.part_of(Read, Area::Jobs),
+        Query::ListVolumes(it) => rights.job(Read, &it.job),
         Query::GetRegistry(_) | Query::ListPolicies(_) => rights.user(),
         Query::Engine(it) => may_execute(tables, view, rights, it.executor),
         Query::ListJobs(_) => rights.part_of(Read, Area::Jobs),
@@ -220,6 +231,17 @@ pub(crate) fn audit(command: &LogCommand) -> Option<String> {
         LogCommand::DeleteJob { id } => format!("delete job {id}"),
         LogCommand::RegisterExecutor { request, .. } => {
             format!("register executor {} at {}", request.name, request.address)
+        }
+        LogCommand::JoinExecutor { request, .. } => {
+            let registration = request.released.as_ref()?;
+            format!("register executor {} at {}", registration.name, registration.address)
+        }
+        LogCommand::DeleteVolume { request } => {
+            let (verb, id) = (if request.forget { "forget" } else { "delete" }, request.id.as_ref()?);
+            format!(
+                "{verb} volume {}/{}/{} in directory {:012x}",
+                id.job, id.task, id.name, request.directory
+            )
         }
         LogCommand::DeregisterExecutor { executor, .. } => format!("deregister executor {executor}"),
         LogCommand::RemoveExecutor { executor } => format!("remove executor {executor}"),

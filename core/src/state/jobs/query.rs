@@ -13,8 +13,8 @@ use super::{
     waiting,
 };
 use crate::{
-    command::{applied_definition, applied_specification},
-    level::{EXTENDED_LEVEL, JOBS_LEVEL, V2_LEVEL},
+    command::{applied_definition, applied_specification, definition_level},
+    level::{EXTENDED_LEVEL, JOBS_LEVEL},
     limits::{JOBS_SCANNED, PAIR_VALUE_BYTES, piece},
     refuse::{invalid, not_found, precondition},
     state::{
@@ -173,7 +173,7 @@ impl Tables {
         let (specification, own_tail) = applied_definition(&request.id, request.definition.clone())?;
         let wanted = Specification::new(specification, own_tail.clone());
         if own_tail.is_some() || wanted.borrowed().is_scaled_to_zero() {
-            controller::require_level(view, V2_LEVEL)?;
+            controller::require_level(view, definition_level(Some(&wanted), own_tail.as_ref()))?;
         }
         if request.only_new
             && let Ok((id, _)) = find(self, &request.id)

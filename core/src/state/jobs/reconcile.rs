@@ -4,8 +4,8 @@ use super::{
     controller::{dependencies, rollout, runs, stand_ins, system, time_limits},
     engine,
     facts::{Job, Start},
-    fleet::{absence, aside, lost, moving, shunning},
-    lifecycle::{job, ports, progress::edit, reservations, resources},
+    fleet::{absence, aside, lost, moving, shunning, shutdown},
+    lifecycle::{holdovers, job, ports, progress::edit, reservations, resources, volumes},
     placement,
     preemption::{claims, round},
     service_room,
@@ -40,6 +40,8 @@ pub(crate) fn run(txn: &mut Txn<'_>) {
     } else {
         placement::postpone(txn);
     }
+    holdovers::stop_useless(txn);
+    shutdown::stop_irreplaceable(txn);
     round::plan(txn);
 }
 
@@ -98,6 +100,10 @@ fn advance(txn: &mut Txn<'_>, id: &JobId) -> Option<u64> {
     let rollout_ms =
         if system::cover_in_turn(txn, id) { rollout::advance(txn, id) } else { Some(txn.time.0.max(1)) };
     let limit_ms = time_limits::stop_overdue(txn, id);
+    let waits = volumes::abandon_overdue(txn, id);
+    if waits.has_abandoned {
+        placement::postpone(txn);
+    }
 
     // A drain waits for the time at which the tasks have settled, and cluster time passes only with entries.
     let tables = txn.tables();
@@ -116,14 +122,17 @@ fn advance(txn: &mut Txn<'_>, id: &JobId) -> Option<u64> {
     // Placement wakes only for a job's first waiting task, which may wait for its port or executor while a later one could start.
     let has_own_ports =
         txn.level() >= EXTENDED_LEVEL && tables.jobs.job(id).is_some_and(|it| it.options().first_port != 0);
-    let next_task =
-        (has_own_ports || is_system).then(|| tables.scheduler.queue.next_of(id, txn.time)).flatten();
+    let has_volumes = tables.jobs.demand(id).is_some_and(|demand| !demand.volumes().is_empty());
+    let next_task = (has_own_ports || is_system || has_volumes)
+        .then(|| tables.scheduler.queue.next_of(id, txn.time))
+        .flatten();
 
     let wakes = [
         rollout_ms,
         Some(settles_ms).filter(|ms| *ms > txn.time.0),
         limit_ms,
         absence_ms,
+        waits.next_ms,
         next_task.and_then(|due| Start::of(due).time()).map(|due| due.0),
     ];
     wakes.into_iter().flatten().min()

@@ -3,7 +3,7 @@
 
 use super::{
     compat::PREEMPTED,
-    facts::{Job, JobVersion},
+    facts::{Extension, Job, JobVersion},
 };
 use crate::state::records::{REDACTED, redact};
 use quorate_proto::v1 as pb;
@@ -15,6 +15,7 @@ pub(crate) fn job(job: &mut Job) {
         specification(it, version);
     }
 
+    tail(&mut job.facts.extension);
     job.events.clear();
     if !job.facts.has_timed_out {
         redact(&mut job.message);
@@ -34,6 +35,14 @@ pub(crate) fn job(job: &mut Job) {
 pub(crate) fn version(kept: &mut JobVersion) {
     if let Some(it) = &mut kept.released.specification {
         specification(it, kept.released.version);
+    }
+    tail(&mut kept.facts);
+}
+
+fn tail(extension: &mut Extension) {
+    if let Some(check) = extension.tail.as_mut().and_then(|tail| Arc::make_mut(tail).readiness.as_mut()) {
+        command(&mut check.argv);
+        redact(&mut check.http);
     }
 }
 

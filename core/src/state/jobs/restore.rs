@@ -3,6 +3,7 @@
 use super::{
     discovery,
     facts::{Start, Task},
+    lifecycle::readiness,
     placement, reconcile,
     tables::Txn,
 };
@@ -17,6 +18,7 @@ use quorate_proto::v1 as pb;
 pub(crate) fn fence(txn: &mut Txn<'_>, executors_stopped: ClusterTime) {
     if txn.level() >= JOBS_LEVEL {
         reconcile::reconcile_jobs(txn);
+        readiness::forget_ended(txn);
         discovery::follow(txn);
         placement::hold_back(txn, executors_stopped);
     }

@@ -180,7 +180,10 @@ fn place_missing(txn: &mut Txn<'_>, id: &JobId, survey: &Survey, budget: &mut us
             // Placement does not see which room a task has left that is held again.
             left.into_iter().for_each(|executor| txn.mark_freed(executor));
             *budget -= 1;
-        } else if !demand.is_system && txn.tables().own_port(&key).is_none() {
+        } else if !demand.is_system
+            && txn.tables().own_port(&key).is_none()
+            && !placement::has_own_ties(txn.tables(), &key, &demand)
+        {
             // The others are alike.
             break;
         }
@@ -208,7 +211,7 @@ fn wants(txn: &Txn<'_>, id: &JobId, survey: &Survey) -> Wants {
         Some(own) => own.is_backoff() && placement::excluded(tables, key).contains(&ExecutorId(own.executor)),
         None => is_within_quota,
     });
-    let most = if demand.is_system { CLAIMED_EXECUTORS } else { 1 };
+    let most = if demand.is_system || !demand.volumes().is_empty() { CLAIMED_EXECUTORS } else { 1 };
 
     for key in seekers.chain(survey.moves.get(id).cloned()).take(most) {
         for host in prospects(tables, demand, &key, survey) {
@@ -231,8 +234,8 @@ fn prospects<'a>(tables: &'a Tables, demand: &Demand, key: &TaskKey, survey: &Su
         return Vec::from_iter(hosts.get(executor));
     }
 
-    let candidates =
-        if demand.is_system { vec![own_executor(key)] } else { survey.candidates(tables, &key.job) };
+    let only = if demand.is_system { Some(own_executor(key)) } else { tables.home(demand, key) };
+    let candidates = only.map_or_else(|| survey.candidates(tables, &key.job), |only| vec![only]);
     let prospects = candidates.into_iter().filter_map(|id| hosts.get(id)).filter(|host| {
         // An executor says only in its first heartbeat which options it knows.
         let may_suit = search::mismatch(demand, host).is_none_or(|obstacle| {

@@ -66,6 +66,7 @@ impl Tables {
             self.preemption.next_round,
             self.relations.next_wake(),
             self.resources.next_sweep(),
+            self.holdovers.deadlines.get_min().map(|(until, _)| *until),
         ];
         wakes.into_iter().flatten().min()
     }

@@ -3,7 +3,7 @@
 use super::{
     facts::{Start, Task},
     fleet::{absence, moving},
-    placement::{explain, room},
+    placement::{explain, has_own_ties, room},
     preemption,
     states::{end_description, is_closed, system_task},
     tables::Tables,
@@ -38,6 +38,9 @@ pub(crate) fn explain(
                     absence::replaced_at(tables, &key, *since).map_or(0, |at| at.0.saturating_sub(time.0));
                 (format!("executor {} is cut off, and it may run on there", task.executor), left_ms)
             }
+            _ if let Some(failure) = tables.readiness.failure(task) => {
+                (format!("it is not ready: {failure}"), 0)
+            }
             _ if task.state() != TaskState::Pending => {
                 let Some(reason) = moving::why_it_stays(tables, view, ExecutorId(task.executor), &key) else {
                     continue;
@@ -52,7 +55,9 @@ pub(crate) fn explain(
             _ if view.level >= V2_LEVEL && is_held_back(tables, &key) => {
                 ("the last room is kept for the workers of the JobMasters that run".to_owned(), 0)
             }
-            _ if tables.jobs.is_system(id) => why_not_placed(tables, &key, time),
+            _ if tables.jobs.demand(id).is_some_and(|it| it.is_system || has_own_ties(tables, &key, it)) => {
+                why_not_placed(tables, &key, time)
+            }
             _ => room.get_or_insert_with(|| why_not_placed(tables, &key, time)).clone(),
         };
         if task.facts.was_preempted {

@@ -279,8 +279,8 @@ impl State {
         self.tables.jobs.version_tail(id, version)
     }
 
-    /// The tail of the version that a task's current attempt runs.
-    pub(crate) fn attempt_tail(&self, attempt: &pb::AttemptKey) -> Option<&v2::JobDefinition> {
+    /// The tail with which a task's current attempt starts.
+    pub(crate) fn attempt_tail(&self, attempt: &pb::AttemptKey) -> Option<v2::JobDefinition> {
         self.tables.jobs.attempt_tail(attempt)
     }
 
@@ -329,10 +329,44 @@ impl State {
         self.tables.jobs.fleet.lost.values().map(AsRef::as_ref)
     }
 
-    /// An earlier executor that has the data directory of this one, although it is another machine.
+    /// An earlier executor on another machine, of whose data directory this one has a copy.
     #[must_use]
     pub fn original_of(&self, executor: &pb::Executor) -> Option<&pb::Executor> {
         self.tables.jobs.fleet.original_of(executor)
+    }
+
+    /// The identity of an executor, if it has a durable one.
+    #[must_use]
+    pub fn executor_identity(&self, id: ExecutorId) -> Option<&v2::ExecutorIdentity> {
+        self.tables.jobs.fleet.identities.get(&id).map(AsRef::as_ref)
+    }
+
+    /// The attempts that have lost their tasks and may still run on an executor.
+    pub fn holdovers(&self, id: ExecutorId) -> impl Iterator<Item = (&TaskKey, &v2::Holdover)> {
+        self.tables.jobs.holdovers.on(id)
+    }
+
+    /// All volumes, in order of their tasks.
+    pub fn volumes(&self) -> impl Iterator<Item = &v2::Volume> {
+        self.tables.jobs.volumes.all.values().map(AsRef::as_ref)
+    }
+
+    /// Why a task's attempt fails its readiness check, if it does.
+    #[must_use]
+    pub fn readiness_failure(&self, task: &pb::Task) -> Option<&str> {
+        self.tables.jobs.readiness.failure(task)
+    }
+
+    pub(crate) fn executor_news(
+        &self,
+        id: ExecutorId,
+        report: &v2::ExecutorReport,
+    ) -> Option<v2::ExecutorReport> {
+        self.tables.jobs.executor_news(id, report)
+    }
+
+    pub(crate) fn executor_orders(&self, id: ExecutorId, asks_for_files: bool) -> Option<v2::ExecutorOrders> {
+        self.tables.jobs.executor_orders(id, asks_for_files)
     }
 
     /// When a master last sent a whole backup, in Unix milliseconds.

@@ -142,6 +142,41 @@ impl Name for (JobId, ExecutorId) {
     }
 }
 
+/// A task on an executor.
+impl Name for (TaskKey, ExecutorId) {
+    fn length(&self) -> usize {
+        self.0.length() + 21
+    }
+
+    fn write(&self, key: &mut String) -> fmt::Result {
+        self.0.write(key)?;
+        write!(key, "/{:020}", self.1.0)
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        let (task, executor) = text.rsplit_once('/')?;
+        Some((TaskKey::parse(task)?, ExecutorId::parse(executor)?))
+    }
+}
+
+/// A task, the id of a data directory, and the name of a volume.
+impl Name for (TaskKey, u64, String) {
+    fn length(&self) -> usize {
+        self.0.length() + 18 + self.2.len()
+    }
+
+    fn write(&self, key: &mut String) -> fmt::Result {
+        self.0.write(key)?;
+        write!(key, "/{:016x}/{}", self.1, self.2)
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        let (rest, name) = text.rsplit_once('/')?;
+        let (task, directory) = rest.rsplit_once('/')?;
+        Some((TaskKey::parse(task)?, u64::from_str_radix(directory, 16).ok()?, name.to_owned()))
+    }
+}
+
 /// A channel of a collection.
 impl Name for (CollectionId, u32) {
     fn length(&self) -> usize {

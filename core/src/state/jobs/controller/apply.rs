@@ -11,7 +11,7 @@ use crate::{
         lifecycle::{
             job,
             progress::{self, edit, find},
-            versions,
+            versions, volumes,
         },
         placement::projects,
         states::{is_active, is_terminal, missing},
@@ -187,6 +187,8 @@ pub(crate) fn decide(
     if wanted.is_system() && job.is_none_or(|job| job.specification() != wanted.borrowed()) {
         system::has_room(tables, level, id, wanted)?;
     }
+
+    volumes::has_room(tables, id, wanted)?;
 
     let Some(job) = job else {
         return family::has_room(tables, id, wanted).map(|()| change(id, JobEffect::Created, 1));

@@ -15,7 +15,7 @@ pub(crate) struct Census {
     pub(crate) serving: Vec<TaskKey>,
     /// Tasks of other versions that are not online yet, or are stopping.
     pub(crate) unready: Vec<TaskKey>,
-    /// Tasks of other versions that may serve, although their executors are cut off.
+    /// Tasks of other versions that may serve again at any moment: their executors are cut off, or they are unready.
     pub(crate) unheard: Vec<TaskKey>,
     /// How many tasks of other versions are held: those of the three lists together.
     pub(crate) outdated: u32,
@@ -38,7 +38,7 @@ pub(crate) fn count(txn: &Txn<'_>, id: &JobId, version: u32, healthy_for_ms: u64
 
     for (key, task) in txn.tables().jobs.tasks(id, 0).filter(|(_, task)| is_held(task.state())) {
         let is_up = txn.tables().is_up(task);
-        let counts_from = task.online_since_ms.saturating_add(healthy_for_ms);
+        let counts_from = txn.tables().readiness.ready_since_ms(task).saturating_add(healthy_for_ms);
 
         if task.version != version || task.epoch < restarted_at {
             census.outdated += 1;

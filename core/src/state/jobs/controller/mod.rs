@@ -23,7 +23,7 @@ use super::{
     tables::{Tables, Txn},
 };
 use crate::{
-    level::{EXTENDED_LEVEL, JOBS_LEVEL, V2_LEVEL},
+    level::{EXTENDED_LEVEL, IDENTITY_LEVEL, JOBS_LEVEL, V2_LEVEL},
     refuse::precondition,
     state::shared::View,
     types::JobId,
@@ -80,6 +80,25 @@ pub(crate) fn tail_blocker(tables: &Tables, level: u32) -> Option<pb::Refusal> {
     let (id, _) = specifications(tables).find(|(_, it)| it.is_scaled_to_zero())?;
     Some(precondition(format!(
         "job {id} has 0 tasks, which needs feature level {V2_LEVEL}: give it a task, or delete it first"
+    )))
+}
+
+/// The refusal of a downgrade to `level`, if a job or a volume needs executors with a durable identity.
+pub(crate) fn identity_blocker(tables: &Tables, level: u32) -> Option<pb::Refusal> {
+    if level >= IDENTITY_LEVEL {
+        return None;
+    }
+
+    if let Some((id, _)) = specifications(tables).find(|(_, it)| it.needs_identity()) {
+        return Some(precondition(format!(
+            "job {id} has `volumes`, `readiness` or `on_interruption`, or is a batch job with `disconnect`, now or in \
+             a version that it keeps; that needs feature level {IDENTITY_LEVEL}: it must be deleted first"
+        )));
+    }
+
+    let ((task, _, name), _) = tables.volumes.all.get_min()?;
+    Some(precondition(format!(
+        "volume {task}/{name} needs feature level {IDENTITY_LEVEL}: it must be deleted first"
     )))
 }
 

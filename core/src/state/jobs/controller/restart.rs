@@ -8,7 +8,7 @@ use crate::{
     refuse::precondition,
     state::jobs::{
         compat,
-        lifecycle::{progress::edit, reservations},
+        lifecycle::{holdovers, progress::edit, reservations},
         tables::Txn,
     },
     types::JobId,
@@ -62,6 +62,7 @@ pub(crate) fn follow_secrets(txn: &mut Txn<'_>) {
 fn begin(txn: &mut Txn<'_>, id: &JobId, event: String) {
     debug_assert!(txn.level() >= EXTENDED_LEVEL, "job {id} restarts at a level that knows restarts");
     txn.put(id, pb::Restart { job: id.to_string(), index: txn.index.0 });
+    holdovers::outdate(txn, id);
 
     // Whoever restarts a service has mended what its tasks have failed at.
     if txn.level() >= V2_LEVEL {

@@ -42,8 +42,8 @@ pub(crate) fn size(txn: &Txn<'_>, id: &JobId) -> u32 {
             mark::reach(CodePath::StandInForDrain);
             wanted = 1;
         }
-        is_whole &=
-            tables.is_up(task) && task.online_since_ms.saturating_add(policy.healthy_for_ms) <= txn.time.0;
+        let settles_ms = tables.readiness.ready_since_ms(task).saturating_add(policy.healthy_for_ms);
+        is_whole &= tables.is_up(task) && settles_ms <= txn.time.0;
     }
 
     // Those that serve stay until the service's own tasks have proven themselves.

@@ -41,7 +41,7 @@ pub(crate) fn has_room(
         // Matching them all takes too long for one entry, so `cover_further` notices if they are too many.
         JOB_TASKS.min(tables.fleet.len() as u32)
     } else {
-        tables.scheduler.hosts.iter().filter(|host| wants_task(&demand, host)).count() as u32
+        tables.scheduler.hosts.iter().filter(|host| wants_task(tables, &demand, host)).count() as u32
     };
     if matching > JOB_TASKS {
         return Err(exhausted(format!(
@@ -170,7 +170,7 @@ pub(crate) fn is_unwanted(tables: &Tables, key: &TaskKey) -> bool {
     tables
         .jobs
         .demand(&key.job)
-        .is_some_and(|it| it.is_system && !host().is_some_and(|host| wants_task(it, host)))
+        .is_some_and(|it| it.is_system && !host().is_some_and(|host| wants_task(tables, it, host)))
 }
 
 fn create_tasks(txn: &mut Txn<'_>, id: &JobId, executors: &[ExecutorId]) {
@@ -190,13 +190,18 @@ fn missing_tasks<'a>(
     demand: &Demand,
     hosts: impl Iterator<Item = &'a Host>,
 ) -> impl Iterator<Item = TaskKey> {
-    let wanted = hosts.filter(|host| wants_task(demand, host)).filter_map(|host| system_task(id, host.id()));
+    let wanted =
+        hosts.filter(|host| wants_task(tables, demand, host)).filter_map(|host| system_task(id, host.id()));
     wanted.filter(|key| tables.jobs.task(key).is_none())
 }
 
 /// Whether an executor is to have a task of a system job with this demand, however full it is.
-fn wants_task(demand: &Demand, host: &Host) -> bool {
-    mismatch(demand, host).is_none() && !is_emptied(&host.record) && !host.record.removing
+fn wants_task(tables: &Tables, demand: &Demand, host: &Host) -> bool {
+    mismatch(demand, host).is_none()
+        && !is_emptied(&host.record)
+        && !host.record.removing
+        // A pending task there would hold up the job's rollouts for as long as the holdovers are kept.
+        && !tables.has_only_holdovers(host.id())
 }
 
 fn changed_executors(txn: &Txn<'_>) -> impl Iterator<Item = ExecutorId> {

@@ -71,7 +71,7 @@ pub(crate) fn create(
     new: pb::Resource,
 ) -> Result<pb::Resource, pb::Refusal> {
     let tables = txn.tables();
-    if tables.resources.all.len() >= RESOURCES {
+    if tables.resources.all.len() + tables.resources.stranded.len() >= RESOURCES {
         return Err(exhausted(format!(
             "{RESOURCES} resources are kept: that is the limit; delete ended jobs"
         )));

@@ -5,18 +5,21 @@
 
 use super::{attempts, carry_out, liveness};
 use crate::{
+    limits::JOB_TASKS,
     mark::{self, CodePath},
     state::jobs::{
+        lifecycle::{holdovers, task},
+        placement::{projects, search::mismatch},
         states::{
             executor::{Event, Expiry, Liveness, transition},
-            is_active, is_applied_service, is_emptied,
+            is_active, is_emptied,
             task::Ending,
         },
         tables::{Tables, Txn},
     },
     types::{ClusterTime, ExecutorId, JobId, TaskKey},
 };
-use quorate_proto::v1::TaskState;
+use quorate_proto::{v1::TaskState, v2};
 
 /// When a task is replaced whose executor is absent since this time. `None`: it does not run on.
 pub(crate) fn replaced_at(tables: &Tables, key: &TaskKey, since: ClusterTime) -> Option<ClusterTime> {
@@ -35,7 +38,7 @@ impl Tables {
             .slots
             .held(id)
             .filter_map(|key| self.version_tail(&key.job, self.jobs.task(key)?.version));
-        tails.any(|tail| tail.disconnect.is_some())
+        tails.any(|tail| tail.disconnect.is_some()) || self.holdovers.any_wanted_on(id)
     }
 }
 
@@ -49,7 +52,9 @@ pub(crate) fn outlives_lease(txn: &mut Txn<'_>, id: ExecutorId) -> bool {
     let is_drained = tables.fleet.get(id).is_some_and(is_emptied);
     mark::reach_if(!surviving.is_empty() && has_restarted, CodePath::AbsenceEndedByRestart);
     mark::reach_if(!surviving.is_empty() && is_drained, CodePath::AbsenceEndedByDrain);
-    let expiry = Expiry { surviving, lost, since, has_restarted, is_drained };
+    let has_holdovers =
+        tables.holdovers.any_wanted_on(id) || lost.iter().any(|key| holdovers::of_task(txn, key).is_some());
+    let expiry = Expiry { surviving, lost, has_holdovers, since, has_restarted, is_drained };
 
     match transition(liveness(tables, id), Event::LeaseExpired(expiry)) {
         // The caller now ends the lease for all features, and `fleet::lease_expired` performs the failover.
@@ -64,7 +69,7 @@ pub(crate) fn outlives_lease(txn: &mut Txn<'_>, id: ExecutorId) -> bool {
 /// Frees the tasks of a job whose executors have been absent for long enough. Returns when the next is due.
 pub(crate) fn replace_overdue(txn: &mut Txn<'_>, id: &JobId) -> Option<u64> {
     let tables = txn.tables();
-    if tables.fleet.absences.is_empty() || tables.jobs.job(id).is_none_or(|job| !is_applied_service(job)) {
+    if tables.fleet.absences.is_empty() || tables.jobs.demand(id).is_none() {
         return None;
     }
 
@@ -75,6 +80,61 @@ pub(crate) fn replace_overdue(txn: &mut Txn<'_>, id: &JobId) -> Option<u64> {
     let (due, later): (Vec<_>, Vec<_>) = absent.partition(|(_, at)| *at <= txn.time);
 
     mark::reach_if(!due.is_empty(), CodePath::AbsentTaskReplaced);
-    due.iter().for_each(|(key, _)| attempts::executor_gone(txn, key, Ending::ExecutorLost));
+    due.iter().for_each(|(key, _)| give_up(txn, key));
     later.into_iter().map(|(_, at)| at.0).min()
+}
+
+/// Frees a task of an absent executor, and remembers its attempt if that may still run.
+pub(super) fn give_up(txn: &mut Txn<'_>, key: &TaskKey) {
+    let holdover = holdovers::of_task(txn, key);
+    let executor = ExecutorId(txn.tables().jobs.task(key).map_or(0, |task| task.executor));
+    attempts::executor_gone(txn, key, Ending::ExecutorLost);
+
+    // A job that forbids a rerun has failed instead.
+    let is_pending = txn.tables().jobs.task(key).is_some_and(|task| task.state() == TaskState::Pending);
+    if let Some(holdover) = holdover.filter(|_| is_pending) {
+        txn.put(&(key.clone(), executor), holdover);
+    }
+}
+
+/// An absent executor is back. Each of its holdovers gets its task back, or runs until the replacement serves.
+pub(super) fn resume_holdovers(txn: &mut Txn<'_>, id: ExecutorId) {
+    let wanted = txn.tables().holdovers.on(id).filter(|(_, holdover)| holdover.until_ms != 0);
+    for key in Vec::from_iter(wanted.map(|(key, _)| key.clone())) {
+        if !resume_holdover(txn, &key, id) {
+            mark::reach(CodePath::HoldoverServes);
+            let policy = txn.tables().jobs.job(&key.job).and_then(|job| job.options().update);
+            let until_ms = txn.time.plus_ms(policy.unwrap_or_default().deadline_ms).0.max(1);
+            txn.edit(&(key, id), |holdover: &mut v2::Holdover| holdover.until_ms = until_ms);
+        }
+    }
+}
+
+/// Gives a holdover its task back, if the task still waits and the attempt could be placed there now.
+pub(super) fn resume_holdover(txn: &mut Txn<'_>, key: &TaskKey, id: ExecutorId) -> bool {
+    let tables = txn.tables();
+    let Some(holdover) = tables.holdovers.get(key, id).filter(|it| it.until_ms != 0) else { return false };
+    let Some(current) = tables.jobs.demand(&key.job) else { return false };
+    let demand = tables.jobs.demands.get(&(key.job.clone(), holdover.version)).unwrap_or(current);
+
+    let waits = match tables.jobs.task(key) {
+        Some(task) => task.state() == TaskState::Pending && [0, holdover.epoch].contains(&task.epoch),
+        None => current.is_system && tables.jobs.counts(&key.job).total() < JOB_TASKS,
+    };
+    let has_ports = holdover.ports.as_ref().is_none_or(|own| {
+        own.ports.iter().all(|port| tables.ports.holders(&own.host, port.number).all(|holder| holder == key))
+    });
+    let fits = tables.scheduler.hosts.get(id).is_some_and(|host| mismatch(demand, host).is_none())
+        && projects::exceeded(tables, demand).is_none()
+        && tables.can_provide_volumes(demand, key, id)
+        && tables.home(demand, key).is_none_or(|home| home == id);
+    if !(waits && has_ports && fits && holdovers::has_usable_version(tables, &key.job, holdover)) {
+        return false;
+    }
+
+    if tables.jobs.task(key).is_none() {
+        task::create(txn, key);
+    }
+    holdovers::resume(txn, &(key.clone(), id));
+    true
 }

@@ -6,12 +6,14 @@ use crate::{
     level::V2_LEVEL,
     limits::REFUSED_WAIT_MS,
     mark::{self, CodePath},
+    offer::NEVER_STARTED,
     state::jobs::{
         controller::{dependencies, trial},
         facts::{FailCause, StopCause, Task},
         lifecycle::{
             job, reservations,
             task::{self, End},
+            volumes,
         },
         states::{
             describe, is_batch,
@@ -40,6 +42,7 @@ pub(crate) fn online(txn: &mut Txn<'_>, key: &TaskKey) {
     txn.put(key, task);
 
     aside::starts_again(txn, executor);
+    volumes::note_use(txn, key);
     job::running(txn, &key.job);
     dependencies::release_dependents(txn, &key.job);
 }
@@ -89,7 +92,14 @@ pub(crate) fn executor_gone(txn: &mut Txn<'_>, key: &TaskKey, ending: Ending) {
 }
 
 /// Passes the end of an attempt to the state machine, and carries out its decision.
-fn end_attempt(txn: &mut Txn<'_>, key: &TaskKey, mut task: Task, ending: Ending, end: End) {
+fn end_attempt(txn: &mut Txn<'_>, key: &TaskKey, mut task: Task, mut ending: Ending, mut end: End) {
+    if forbids_rerun(txn, key, &task, ending, &end) {
+        mark::reach(CodePath::TaskInterrupted);
+        ending = Ending::Interrupted(Failures { recent: task.failures, total: task.failures_total });
+        let cause = if end.end == AttemptEnd::Lost { end.message.as_str() } else { "it was stopped" };
+        end.message = format!("{cause}, and on_interruption forbids a rerun: its outcome is unknown");
+    }
+
     let job_state = txn.tables().jobs.job(&key.job).map_or(JobState::Unspecified, |job| job.state());
     let event = Event::AttemptEnded(ending, job_state);
     let Effect::EndAttempt(follow_up) = machine::apply(&mut task, event) else { return };
@@ -126,6 +136,17 @@ fn end_attempt(txn: &mut Txn<'_>, key: &TaskKey, mut task: Task, ending: Ending,
         }
         None => job::settle(txn, &key.job),
     }
+}
+
+/// Whether an attempt may have done part of its work, in a job that must then not run the task again.
+fn forbids_rerun(txn: &Txn<'_>, key: &TaskKey, task: &Task, ending: Ending, end: &End) -> bool {
+    let is_interrupted = match ending {
+        Ending::ExecutorLost | Ending::ExecutorLeft => true,
+        Ending::Stopped | Ending::StoppedAgain => end.message != NEVER_STARTED,
+        _ => false,
+    };
+    is_interrupted
+        && txn.tables().version_tail(&key.job, task.version).is_some_and(|it| it.fail_if_interrupted)
 }
 
 /// Records the move or failure of a released task, and when the task may be placed again.

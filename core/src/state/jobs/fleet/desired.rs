@@ -58,6 +58,11 @@ pub(crate) fn set(
     }
 
     desired.extend(ending(tables, executor, reports));
+    desired.extend(tables.holdovers.on(executor).map(|(key, holdover)| pb::DesiredAttempt {
+        attempt: Some(pb::AttemptKey { job: key.job.to_string(), number: key.number, epoch: holdover.epoch }),
+        stop: holdover.until_ms == 0,
+        specification: None,
+    }));
     desired
 }
 

@@ -10,7 +10,7 @@ use crate::{
     },
     types::{ExecutorId, Incarnation},
 };
-use quorate_proto::v2;
+use quorate_proto::{message, v2};
 
 /// Records the level of an executor, and that it is heard. Returns whether that is news.
 pub(crate) fn record(txn: &mut Txn<'_>, id: ExecutorId, incarnation: Incarnation, level: u32) -> bool {
@@ -18,16 +18,17 @@ pub(crate) fn record(txn: &mut Txn<'_>, id: ExecutorId, incarnation: Incarnation
     let executor = txn.tables().fleet.get(id).filter(|it| is_news && it.incarnation == incarnation.0);
     let Some(executor) = executor.cloned() else { return false };
 
-    let mut record = v2::ExecutorLevel::default();
-    record.executor = id.0;
-    record.level = level;
-    txn.put(&id, record);
+    set(txn, id, level);
 
     // Placement and system jobs look at the executors whose own records an entry has written.
     txn.put(&id, executor);
     mark::reach_when(|| txn.tables().fleet.absences.contains_key(&id), CodePath::AbsentReturns);
     handle(txn, id, Event::Heartbeat);
     true
+}
+
+pub(super) fn set(txn: &mut Txn<'_>, id: ExecutorId, level: u32) {
+    txn.put(&id, message!(v2::ExecutorLevel { executor: id.0, level: level }));
 }
 
 /// Deletes the level and the absence of an executor that is gone.

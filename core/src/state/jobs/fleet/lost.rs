@@ -31,6 +31,11 @@ pub(super) fn list(txn: &mut Txn<'_>, id: ExecutorId) {
 /// Whether the machine of a lost executor has another registration.
 fn is_back(txn: &Txn<'_>, lost: &pb::Executor) -> bool {
     let fleet = &txn.tables().fleet;
+    if let Some(identity) = fleet.identities.get(&ExecutorId(lost.id)) {
+        // A delayed request of an earlier process looks like a copy that has the original's name.
+        let original = fleet.get(ExecutorId(identity.copy_of));
+        return fleet.twins(lost).next().is_some() || original.is_some_and(|it| it.name == lost.name);
+    }
     if lost.directory == 0 {
         // No index finds it then, but a new registration is among the last.
         let mut newest = fleet.executors.values().rev().take(LOST_EXECUTORS);
@@ -55,11 +60,12 @@ fn is_back(txn: &Txn<'_>, lost: &pb::Executor) -> bool {
 }
 
 /// Takes an executor off the list that comes back, or is replaced, with this registration.
-pub(super) fn found(txn: &mut Txn<'_>, new: &pb::RegisterExecutorRequest) {
+pub(super) fn found(txn: &mut Txn<'_>, new: &pb::RegisterExecutorRequest, has_identity: bool) {
     let machine = Machine::from(new);
     let all = txn.tables().fleet.lost.values().map(AsRef::as_ref);
     let same = all.filter(|&lost: &&v2::LostExecutor| {
-        machine.is_same(lost.into())
+        (has_identity && lost.directory == new.directory)
+            || machine.is_same(lost.into())
             || machine.replaces(lost.into())
             || (lost.directory == 0 && lost.name == new.name)
     });

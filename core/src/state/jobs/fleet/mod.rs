@@ -6,14 +6,18 @@ pub(crate) mod aside;
 pub(crate) mod attempts;
 pub(crate) mod desired;
 pub(crate) mod drain;
+pub(crate) mod exchange;
+mod identity;
 pub(crate) mod levels;
 pub(crate) mod lost;
 pub(crate) mod moving;
 pub(crate) mod report;
+pub(crate) mod returns;
 pub(crate) mod shunning;
+pub(crate) mod shutdown;
 
 use super::{
-    lifecycle::reservations,
+    lifecycle::{holdovers, reservations, resources},
     states::{
         executor::{Effect, Event, Expiry, Liveness, transition},
         task::Ending,
@@ -56,9 +60,9 @@ pub(crate) fn status(tables: &Tables, executor: &pb::Executor, attempts: bool) -
 pub(crate) fn register(
     txn: &mut Txn<'_>,
     request: pb::RegisterExecutorRequest,
-    ttl_ms: u64,
-    grace_ms: u64,
-) -> Outcome {
+    (ttl_ms, grace_ms): (u64, u64),
+    identity: Option<v2::ExecutorIdentity>,
+) -> Result<ExecutorId, pb::Refusal> {
     if offer::is_dedicated(&request.labels) {
         txn.view().require_level(DEDICATED_LEVEL)?;
     }
@@ -82,8 +86,8 @@ pub(crate) fn register(
     if txn.tables().fleet.len() >= limit {
         return Err(exhausted(format!("{limit} executors are registered: that is the limit; remove some")));
     }
-    let drain = drain::restore_drain(txn, &request)?;
-    lost::found(txn, &request);
+    let drain = drain::restore_drain(txn, &request, identity.is_some())?;
+    lost::found(txn, &request, identity.is_some());
 
     let id = txn.next_executor_id();
     let lease = txn.grant_lease(ttl_ms, grace_ms, Holder::Executor(id.0));
@@ -104,9 +108,16 @@ pub(crate) fn register(
     };
 
     txn.put(&id, executor);
+    match identity {
+        Some(mut identity) => {
+            identity.executor = id.0;
+            txn.put(&id, identity);
+        }
+        None => resources::inherit(txn, request.directory),
+    }
     aside::close_predecessors(txn, id);
     txn.trace(ClusterEvent::ExecutorRegistered { executor: id });
-    Ok(Body::RegisterExecutor(pb::RegisterExecutorReply { executor: id.0, ttl_ms, grace_ms }))
+    Ok(id)
 }
 
 /// Removes an executor that has stopped its work and leaves the cluster.
@@ -147,7 +158,7 @@ fn carry_out(txn: &mut Txn<'_>, id: ExecutorId, next: Liveness, effect: Effect) 
         Effect::RecordAbsence(Expiry { surviving, lost, since, .. }) => {
             mark::reach_when(|| txn.tables().fleet.absences.contains_key(&id), CodePath::AbsenceExtended);
             mark::reach_if(!lost.is_empty(), CodePath::AbsenceLosesTasks);
-            lost.iter().for_each(|key| attempts::executor_gone(txn, key, Ending::ExecutorLost));
+            lost.iter().for_each(|key| absence::give_up(txn, key));
             reservations::release_on(txn, id);
             aside::close(txn, id, "it is cut off");
             txn.put(&id, message!(v2::ExecutorAbsence { executor: id.0, since_ms: since.0 }));
@@ -156,6 +167,7 @@ fn carry_out(txn: &mut Txn<'_>, id: ExecutorId, next: Liveness, effect: Effect) 
         Effect::EndAbsence => {
             txn.delete::<v2::ExecutorAbsence>(&id);
             aside::open(txn, id);
+            absence::resume_holdovers(txn, id);
             for key in Vec::from_iter(txn.tables().jobs.slots.held(id).cloned()) {
                 txn.mark_dirty(key.job);
             }
@@ -185,15 +197,43 @@ fn fail_over(txn: &mut Txn<'_>, id: ExecutorId, ending: Ending) {
     }
 
     reservations::release_on(txn, id);
+    holdovers::release_on(txn, id);
     room::release_on(txn, id);
+    shutdown::end_drain(txn, id);
     aside::open_predecessor(txn, id);
     if lost {
         lost::list(txn, id);
     }
     drain::remember_drain(txn, id);
     levels::forget(txn, id);
+
+    let executor = txn.tables().fleet.get(id).cloned().expect("only a registered executor fails over");
+    if txn.tables().fleet.has_identity(&executor) {
+        resources::strand(txn, &executor);
+        txn.delete::<v2::ExecutorIdentity>(&id);
+    }
     txn.delete::<pb::Executor>(&id);
     txn.trace(ClusterEvent::ExecutorGone { executor: id, lost });
+
+    // The next registration of the directory owns it now, so tasks may be waiting for that one.
+    if let Some(heir) = txn.tables().fleet.owner(executor.directory).map(|heir| ExecutorId(heir.id)) {
+        txn.mark_freed(heir);
+    }
+    resources::inherit(txn, executor.directory);
+}
+
+/// Forgets identities and all that depends on them, because the feature level is lowered to one without them.
+pub(crate) fn forget_identities(txn: &mut Txn<'_>) {
+    for id in Vec::from_iter(txn.tables().fleet.identities.keys().copied()) {
+        shutdown::end_drain(txn, id);
+        txn.delete::<v2::ExecutorIdentity>(&id);
+    }
+    for id in Vec::from_iter(txn.tables().holdovers.all.keys().cloned()) {
+        holdovers::release(txn, &id);
+    }
+    for serial in Vec::from_iter(txn.tables().resources.stranded.keys().copied()) {
+        txn.delete::<v2::StrandedResource>(&serial);
+    }
 }
 
 /// The refusal of a downgrade to `level`, if masters of that level would give a dedicated executor the jobs of all projects.

@@ -26,6 +26,7 @@ use std::collections::BTreeMap;
 /// What keeps a task on an executor that is being emptied.
 enum Hindrance {
     Batch,
+    Volumes,
     System,
     OthersNotOnline,
     AnotherTaskFirst,
@@ -113,6 +114,11 @@ pub(crate) fn why_it_stays(
 
     let why = match hindrance(tables, view, id, key)? {
         Hindrance::Batch => "it may run to its end, until the drain's deadline".to_owned(),
+        Hindrance::Volumes => {
+            let names = tables.volumes.attached(key).map(|((.., name), _)| name.as_str());
+            let names = Vec::from_iter(names).join(", ");
+            format!("it stays with its volumes ({names}) until the drain's deadline")
+        }
         Hindrance::System => "it stays until the other tasks there have left".to_owned(),
         Hindrance::OthersNotOnline => "it waits until all tasks of the job are online".to_owned(),
         Hindrance::AnotherTaskFirst => "it waits for another task of the job to move".to_owned(),
@@ -138,9 +144,18 @@ fn hindrance(tables: &Tables, view: &View<'_>, executor: ExecutorId, key: &TaskK
     };
 
     let order = |job: &JobId| jobs.demand(job).map_or((false, 0), |it| (it.is_system, it.rules.drain_order));
-    let is_behind = || jobs.slots.held(executor).any(|other| order(&other.job) < order(&key.job));
+    // A task that stays with its volumes holds up only the system tasks, which it may need.
+    let stays = |other: &TaskKey| jobs.demand(&other.job).is_some_and(|it| tables.home(it, other).is_some());
+    let is_behind = || {
+        let mut earlier = jobs.slots.held(executor).filter(|other| order(&other.job) < order(&key.job));
+        earlier.any(|other| jobs.is_system(&key.job) || !stays(other))
+    };
     if jobs.is_system(&key.job) {
         return is_behind().then_some(Hindrance::System);
+    }
+
+    if jobs.demand(&key.job).is_some_and(|demand| tables.home(demand, key) == Some(executor)) {
+        return Some(Hindrance::Volumes);
     }
 
     let counts = jobs.counts(&key.job);
@@ -194,7 +209,7 @@ pub(crate) fn settles_ms(tables: &Tables, id: &JobId) -> u64 {
     let policy = tables.jobs.job(id).and_then(|job| job.options().update).unwrap_or_default();
     let stays = |task: &&Task| tables.fleet.get(ExecutorId(task.executor)).is_some_and(|it| !is_emptied(it));
 
-    let newest =
-        tables.jobs.tasks(id, 0).map(|(_, task)| task).filter(stays).map(|task| task.online_since_ms).max();
+    let staying = tables.jobs.tasks(id, 0).map(|(_, task)| task).filter(stays);
+    let newest = staying.map(|task| tables.readiness.ready_since_ms(task)).max();
     newest.map_or(0, |since| since.saturating_add(policy.healthy_for_ms))
 }

@@ -1,11 +1,12 @@
 //! Executors' reports on the attempts that they hold.
 
-use super::attempts;
+use super::{absence, attempts};
 use crate::{
     limits::REQUEST_BYTES,
     mark::{self, CodePath},
     state::jobs::{
-        lifecycle::{reservations, task::End},
+        lifecycle::{holdovers, reservations, task::End},
+        placement,
         states::is_held,
         tables::{Tables, Txn},
     },
@@ -27,6 +28,14 @@ pub(crate) fn apply(
     }
 
     for report in reports {
+        if let Some(key) = ended_holdover(txn.tables(), id, &report) {
+            // The end may be the result of a batch task that nobody has run since.
+            if !absence::resume_holdover(txn, &key, id) {
+                holdovers::release(txn, &(key, id));
+                placement::postpone(txn);
+                continue;
+            }
+        }
         if let Some(key) = reservations::ended_by(txn.tables(), id, &report) {
             reservations::release(txn, &key);
             continue;
@@ -59,8 +68,16 @@ pub(crate) fn news(tables: &Tables, id: ExecutorId, reports: &[pb::AttemptReport
 
     let new = reports.iter().filter(|report| {
         changes(tables, id, report).or_else(|| reservations::ended_by(tables, id, report)).is_some()
+            || ended_holdover(tables, id, report).is_some()
     });
     new.take_while(fits).cloned().collect()
+}
+
+/// The task of the holdover whose end this is.
+fn ended_holdover(tables: &Tables, id: ExecutorId, report: &pb::AttemptReport) -> Option<TaskKey> {
+    let attempt = report.attempt.as_ref().filter(|_| report.phase() == AttemptPhase::Ended)?;
+    let key = TaskKey { job: JobId::parse(&attempt.job)?, number: attempt.number };
+    (tables.holdovers.get(&key, id)?.epoch == attempt.epoch).then_some(key)
 }
 
 /// The task that a report would change: the executor holds that very attempt, and the phase is news.
@@ -80,7 +97,11 @@ fn changes(tables: &Tables, id: ExecutorId, report: &pb::AttemptReport) -> Optio
         AttemptPhase::Running => task.state() == TaskState::Assigned,
         AttemptPhase::Ended => true,
         // The task is to leave discovery, whoever has asked for its end.
-        AttemptPhase::Stopping => tables.serving_ports(&key).is_some(),
+        AttemptPhase::Stopping => {
+            let is_unready = tables.readiness.failure(task).is_some();
+            tables.serving_ports(&key).is_some()
+                || (is_unready && tables.ports.all.get(&key).is_some_and(|ports| !ports.stopping))
+        }
         AttemptPhase::Unspecified | AttemptPhase::Parked | AttemptPhase::Starting => false,
     };
     new.then_some(key)

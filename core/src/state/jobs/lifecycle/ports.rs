@@ -28,7 +28,9 @@ pub(crate) fn assign(txn: &mut Txn<'_>, key: &TaskKey) {
     let start = task.epoch.wrapping_mul(STRIDE) % count + u64::from(key.number) * demand.ports.len() as u64;
     let candidates = (start..start + count).map(|offset| CHOSEN_PORTS.start + (offset % count) as u32);
     let mut free = candidates.filter(|&port| {
-        tables.ports.holders(host, port).next().is_none() && demand.fixed_ports().all(|it| it != port)
+        tables.ports.holders(host, port).next().is_none()
+            && !tables.has_holdover_at(host, port)
+            && demand.fixed_ports().all(|it| it != port)
     });
 
     let mut ports = demand.ports.clone();

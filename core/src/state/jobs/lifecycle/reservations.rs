@@ -177,7 +177,7 @@ fn is_of_use(tables: &Tables, key: &TaskKey, reservation: &pb::Reservation) -> b
 }
 
 /// A reservation of the room that a task's attempt takes, or took last.
-fn room_of(tables: &Tables, key: &TaskKey, task: &pb::Task, executor: u64) -> pb::Reservation {
+pub(super) fn room_of(tables: &Tables, key: &TaskKey, task: &pb::Task, executor: u64) -> pb::Reservation {
     let rules = tables.jobs.demand_of(key, task).map(|demand| &demand.rules);
     pb::Reservation {
         job: task.job.clone(),

@@ -1,6 +1,6 @@
 //! The steps of one task: it is created, assigned to an executor, asked to stop, or canceled.
 
-use super::{ports, reservations};
+use super::{ports, readiness, reservations, volumes};
 use crate::{
     limits::MESSAGE_BYTES,
     mark::{self, CodePath},
@@ -71,6 +71,54 @@ pub(crate) fn assign(txn: &mut Txn<'_>, key: &TaskKey, executor: ExecutorId, bec
     txn.trace(ClusterEvent::TaskPlaced { attempt: attempt(key, &task), executor });
     txn.put(key, task);
     ports::assign(txn, key);
+    volumes::attach(txn, key);
+}
+
+/// An attempt that the cluster had given up.
+#[derive(Clone, Copy)]
+pub(crate) struct Resumed {
+    pub(crate) executor: ExecutorId,
+    pub(crate) epoch: u64,
+    pub(crate) version: u32,
+    /// 0 if it had not come online.
+    pub(crate) online_since_ms: u64,
+}
+
+/// Gives a pending task back to its newest attempt, and undoes the record of that attempt's loss.
+pub(crate) fn resume(txn: &mut Txn<'_>, key: &TaskKey, resumed: Resumed) {
+    let Some(mut task) = find(txn, key) else { return };
+    let event = Event::Resumed { was_online: resumed.online_since_ms != 0 };
+    if machine::apply(&mut task, event) != Effect::ResumeAttempt {
+        return;
+    }
+    if txn.tables().jobs.reservations.claims.contains(key) {
+        reservations::release(txn, key);
+    }
+
+    task.epoch = resumed.epoch;
+    task.version = resumed.version;
+    task.executor = resumed.executor.0;
+    task.online_since_ms = resumed.online_since_ms;
+    task.not_before_ms = 0;
+    task.moves = task.moves.saturating_sub(1);
+    task.set_last_end(AttemptEnd::Unspecified);
+    task.last_message.clear();
+
+    if let Some(attempt) = task.attempts.last_mut().filter(|it| it.epoch == resumed.epoch) {
+        attempt.ended_wall_ms = 0;
+        attempt.end.clear();
+    } else {
+        // The task of a system job was deleted while its executor was away.
+        history::placed(txn.tables(), &txn.stamp(), &mut task, "it has kept running".to_owned());
+    }
+
+    let has_check =
+        txn.tables().version_tail(&key.job, resumed.version).is_some_and(|it| it.readiness.is_some());
+    txn.put(key, task);
+    volumes::attach(txn, key);
+    if has_check {
+        readiness::set(txn, key, "its executor has not reported its readiness yet".to_owned());
+    }
 }
 
 /// Ends a task that its job no longer needs. An executor that holds it learns so from its desired set.

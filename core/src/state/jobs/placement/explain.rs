@@ -38,6 +38,17 @@ pub(crate) fn why_not(tables: &Tables, demand: &Demand, task: &TaskKey) -> Strin
         return reason.unwrap_or_else(|| SOON.to_owned());
     }
 
+    if let Some(((_, directory, name), volume)) =
+        tables.home(demand, task).and_then(|_| tables.volumes.attached(task).next())
+    {
+        let place = format!("its volume {name} is on executor {}", volume.executor_name);
+        let Some(owner) = tables.fleet.owner(*directory) else {
+            return format!("{place}, which is not registered");
+        };
+        return reason(&search, owner)
+            .map_or_else(|| SOON.to_owned(), |why| format!("{place}, which does not fit: {why}"));
+    }
+
     // For each reason: how many executors, and the first of them.
     let mut reasons: BTreeMap<String, (usize, &str)> = BTreeMap::new();
     for executor in tables.fleet.iter().take(EXPLAINED_EXECUTORS) {
@@ -64,7 +75,13 @@ fn reason(search: &Search<'_>, executor: &pb::Executor) -> Option<String> {
         return Some(too_old());
     };
 
-    Some(match obstacle(search.tables, search.demand, host).or_else(|| search.lack_of_ports(host))? {
+    let found = obstacle(search.tables, search.demand, host).or_else(|| search.lack_of_ports(host));
+    Some(match found.or_else(|| search.own_obstacle(host))? {
+        Obstacle::VolumesElsewhere => "not where its volumes are".to_owned(),
+        Obstacle::VolumesBusy => {
+            "a volume is being deleted, or an earlier registration may use it".to_owned()
+        }
+        Obstacle::Holdover => "an earlier attempt of the task still runs there".to_owned(),
         Obstacle::TooOld => too_old(),
         Obstacle::Elsewhere => "not where its local resources are".to_owned(),
         Obstacle::Shunned => "tasks of the job keep failing there".to_owned(),
@@ -129,6 +146,12 @@ pub(crate) fn warnings(tables: &Tables, demand: &Demand) -> Vec<String> {
     }
     if demand.tail.is_some() && allowed().next().is_some() && !allowed().any(|host| host.reads_tails()) {
         all.push("placement holds only for executors before version 0.4.0, which do not know all options of this job: upgrade one first".to_owned());
+    }
+    if demand.needs_identity
+        && allowed().any(|host| host.reads_tails())
+        && !allowed().any(|host| host.has_identity)
+    {
+        all.push("placement holds only for executors before version 0.5.0, which do not know all options of this job: upgrade one first".to_owned());
     }
     if demand.has_image && allowed().all(|host| !host.offer.runs_containers) {
         all.push("image is set: no executor that would fit runs containers (`--containers`)".to_owned());

@@ -165,7 +165,8 @@ fn place_outside(
     }
 
     let avoids_any = !excluded.is_empty() || search.avoid.is_some_and(|it| tables.fleet.get(it).is_some());
-    let is_like_others = !has_claim && !avoids_any && search.own_port.is_none();
+    let is_like_others =
+        !has_claim && !avoids_any && search.own_port.is_none() && !has_own_ties(tables, key, demand);
     known.turn_to(is_like_others.then_some(&key.job));
 
     let chosen = search
@@ -174,10 +175,20 @@ fn place_outside(
     chosen.map(|(executor, reasons)| task::assign(txn, key, executor, reasons)).is_some()
 }
 
+/// Whether volumes or holdovers may give a task other executors than the rest of its queue.
+pub(crate) fn has_own_ties(tables: &Tables, key: &TaskKey, demand: &Demand) -> bool {
+    !demand.volumes().is_empty()
+        || (!tables.holdovers.all.is_empty() && tables.holdovers.of_job(&key.job).next().is_some())
+}
+
 /// Whether a task that did not fit is kept out by what is its own, so that others of its queue may fit: by the port that it has by
-/// `first_port`, or as a JobMaster.
+/// `first_port`, by its volumes or a holdover, or as a JobMaster.
 fn is_kept_out_alone(txn: &Txn<'_>, key: &TaskKey, demand: &Demand) -> bool {
     let tables = txn.tables();
+    if has_own_ties(tables, key, demand) {
+        return projects::exceeded(tables, demand).is_none();
+    }
+
     let is_held_back = txn.level() >= V2_LEVEL && room::would_starve_workers(tables, key, demand);
 
     (tables.own_port(key).is_some() || is_held_back)

@@ -69,7 +69,8 @@ pub(crate) fn would_starve_workers(tables: &Tables, key: &TaskKey, demand: &Dema
 impl Search<'_> {
     /// Whether only a lack of room, or a [`mismatch`](search::mismatch), can keep the task from an executor.
     pub(crate) fn may_join(&self, host: &Host) -> bool {
-        self.demand.only_executor(self.task).is_none_or(|only| only == host.id())
+        self.tables.only_executor(self.demand, self.task).is_none_or(|only| only == host.id())
+            && self.own_obstacle(host).is_none()
             && !self.excluded.contains(&host.id())
             && !self.demand.is_shut_out(&host.record)
             && search::unwanted_neighbour(self.tables, self.demand, host).is_none()

@@ -25,6 +25,12 @@ type Source<'a> = Box<dyn Iterator<Item = Option<ExecutorId>> + 'a>;
 pub(crate) enum Obstacle<'a> {
     /// The task is pinned to another executor.
     Elsewhere,
+    /// The task's volumes are on another executor.
+    VolumesElsewhere,
+    /// The executor cannot provide the task's volumes yet.
+    VolumesBusy,
+    /// An earlier attempt of the task still runs on the executor.
+    Holdover,
     /// Tasks of the job keep failing on the executor.
     Shunned,
     /// The executor is only for other projects.
@@ -85,6 +91,10 @@ impl<'a> Search<'a> {
             return Some((best.id(), "its local resources are there".to_owned()));
         }
 
+        if self.tables.home(self.demand, self.task).is_some() {
+            return Some((best.id(), "its volumes are there".to_owned()));
+        }
+
         // Each preference is followed if an executor with room meets it together with those followed so far.
         let mut followed = Vec::new();
         for preference in &self.demand.preferred {
@@ -134,7 +144,20 @@ impl<'a> Search<'a> {
     pub(crate) fn fits(&self, host: &Host) -> bool {
         obstacle(self.tables, self.demand, host).is_none()
             && self.lack_of_ports(host).is_none()
+            && self.own_obstacle(host).is_none()
             && !self.excluded.contains(&host.id())
+    }
+
+    /// The obstacle, if any, that comes from the task's volumes or from an earlier attempt.
+    pub(crate) fn own_obstacle(&self, host: &Host) -> Option<Obstacle<'static>> {
+        let Self { tables, demand, task, .. } = *self;
+        if tables.home(demand, task).is_some_and(|home| home != host.id()) {
+            return Some(Obstacle::VolumesElsewhere);
+        }
+        if !tables.can_provide_volumes(demand, task, host.id()) {
+            return Some(Obstacle::VolumesBusy);
+        }
+        tables.holdovers.get(task, host.id()).map(|_| Obstacle::Holdover)
     }
 
     /// The obstacle, if any, that comes from the ports of an executor's host. The task's own do not count: it frees them before
@@ -143,7 +166,10 @@ impl<'a> Search<'a> {
         let Self { tables, demand, task, own_port, .. } = *self;
         let host = || host.record.host();
 
-        let is_taken = |port: &u32| tables.ports.holders(host(), *port).any(|holder| holder != task);
+        let is_taken = |port: &u32| {
+            tables.ports.holders(host(), *port).any(|holder| holder != task)
+                || tables.has_holdover_at(host(), *port)
+        };
         if let Some(port) = demand.fixed_ports().chain(own_port).find(is_taken) {
             return Some(Obstacle::PortTaken(port));
         }
@@ -195,7 +221,7 @@ impl<'a> Search<'a> {
         let Self { tables, demand, .. } = *self;
         let hosts = &tables.scheduler.hosts;
         let fits = |host: &&Host| self.fits_with(also, host);
-        if let Some(pinned) = demand.only_executor(self.task) {
+        if let Some(pinned) = tables.only_executor(demand, self.task) {
             return hosts.get(pinned).filter(fits);
         }
         if let Some(home) = self.home.and_then(|home| hosts.get(home)).filter(fits) {
@@ -292,7 +318,7 @@ pub(crate) fn mismatch<'a>(demand: &'a Demand, host: &Host) -> Option<Obstacle<'
     if demand.delays_stop && !host.offer.delays_stops {
         return Some(Obstacle::TooOld);
     }
-    if demand.tail.is_some() && !host.reads_tails() {
+    if (demand.tail.is_some() && !host.reads_tails()) || (demand.needs_identity && !host.has_identity) {
         return Some(Obstacle::TooOld);
     }
     (demand.has_image && !host.offer.runs_containers).then_some(Obstacle::NoContainers)

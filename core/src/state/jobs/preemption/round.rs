@@ -138,8 +138,10 @@ impl Round<'_> {
         let most_claims =
             self.most_claims.min(claim_count(txn).saturating_add(within_quota(txn.tables(), demand)));
         // A task that has only one executor has no choice of victims elsewhere.
-        let all =
-            demand.only_executor(first).is_none().then(|| candidates(before, demand)).into_iter().flatten();
+        // Among tasks with volumes, only some may have one.
+        let has_volumes = !demand.volumes().is_empty() && !demand.is_system;
+        let has_choice = has_volumes || before.only_executor(demand, first).is_none();
+        let all = has_choice.then(|| candidates(before, demand)).into_iter().flatten();
         let mut candidates: Box<dyn Iterator<Item = _>> = match &mut self.window {
             Some(window) => Box::new(window.turn_to(demand, &first.job, all).into_iter()),
             None => Box::new(all.map(|(_, executor)| executor)),
@@ -151,11 +153,11 @@ impl Round<'_> {
             }
 
             let search = Search::new(txn.tables(), demand, &key);
-            match demand.only_executor(&key) {
+            match txn.tables().only_executor(demand, &key) {
                 Some(executor) => offers = BTreeMap::from_iter(self.offer(&search, Some(executor))),
                 None => self.gather(&search, &mut candidates, &mut offers),
             }
-            if offers.is_empty() && !demand.is_system {
+            if offers.is_empty() && !demand.is_system && !has_volumes {
                 break;
             }
 
@@ -216,8 +218,9 @@ impl Round<'_> {
         let job = task.job.as_str();
 
         let rated = offers.iter().filter_map(|(executor, victims)| {
-            let host =
-                tables.scheduler.hosts.get(*executor).filter(|it| self.promised.has_ports(search, it))?;
+            let suits =
+                |host: &&Host| self.promised.has_ports(search, host) && search.own_obstacle(host).is_none();
+            let host = tables.scheduler.hosts.get(*executor).filter(suits)?;
             let priority = victims.iter().map(|victim| victim.priority).max();
             let unmet = Vec::from_iter(demand.preferred.iter().map(|it| !it.holds(&host.record)));
             let in_spread = host.record.label(&demand.rules.spread).map_or(u64::MAX, |value| {

@@ -14,9 +14,12 @@
 //! 5. `task.rs` returns each task to `Pending` without counting a failure, unless its job is being canceled.
 //!    Placement then assigns the task to another executor, with a higher epoch.
 //!
-//! A job that is not a batch job can opt out with `disconnect`, which lets its tasks run on without a lease.
+//! A job can opt out with `disconnect`, which lets its tasks run on without a lease.
 //! Masters cannot tell a dead executor from a partitioned one, so in both cases the executor becomes `Absent`
-//! instead of `Gone`. Each such task gets its `ExecutorLost` only after the job's `replace_after`.
+//! instead of `Gone`. Each such task gets its `ExecutorLost` only after the job's `replace_after`. Its attempt then
+//! becomes a holdover (`lifecycle/holdovers.rs`), for which the executor stays `Absent` until the task serves again.
+//!
+//! An executor that returns after it is `Gone` still has its results and files: see `fleet/returns.rs`.
 //!
 //! `fleet/mod.rs` carries out the effects. Draining an executor or setting it aside affects where tasks are
 //! placed, but not whether the executor is alive, so neither is a state here.
@@ -46,7 +49,7 @@ pub(crate) enum Liveness {
 pub(crate) enum Event {
     /// The leader has accepted no heartbeat for the lease and the grace period.
     LeaseExpired(Expiry),
-    /// The leader has logged a heartbeat. Ordinary lease renewals are not logged.
+    /// The leader has logged a heartbeat, or a restarted executor takes the registration over. Ordinary lease renewals are not logged.
     Heartbeat,
     /// The executor has stopped its tasks, and says so by deregistering or in its next registration.
     Left,
@@ -64,6 +67,8 @@ pub(crate) struct Expiry {
     pub(crate) surviving: Vec<TaskKey>,
     /// The executor's other tasks.
     pub(crate) lost: Vec<TaskKey>,
+    /// The executor may run a task that has no serving replacement, although that attempt does not survive.
+    pub(crate) has_holdovers: bool,
     /// The time of the first expiry since the last heartbeat.
     pub(crate) since: ClusterTime,
     /// The same machine has a newer registration.
@@ -133,7 +138,7 @@ pub(super) fn is_possible(state: Liveness, event: &Event) -> bool {
 impl Expiry {
     /// A restarted executor has lost its processes, and a drain is an operator's order not to wait.
     fn is_worth_waiting(&self) -> bool {
-        !self.surviving.is_empty() && !self.has_restarted && !self.is_drained
+        (!self.surviving.is_empty() || self.has_holdovers) && !self.has_restarted && !self.is_drained
     }
 }
 

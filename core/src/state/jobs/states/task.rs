@@ -30,6 +30,8 @@ pub(crate) enum Event {
     Placed,
     /// The executor reports that the attempt is running.
     Started,
+    /// The executor of the newest attempt, which was given up, has returned with its process or its result.
+    Resumed { was_online: bool },
     /// The attempt has ended, while the task's job was in the given state.
     AttemptEnded(Ending, JobState),
     /// The job no longer needs the task, and does not wait for an attempt to stop.
@@ -59,6 +61,8 @@ pub(crate) enum Ending {
     ExecutorLost,
     /// The executor has ended its own registration.
     ExecutorLeft,
+    /// The attempt was lost or stopped when it may have done part of its work, and its job forbids a rerun.
+    Interrupted(Failures),
 }
 
 /// What the caller must do after a transition.
@@ -69,6 +73,8 @@ pub(crate) enum Effect {
     Ignore,
     /// Give the task its executor, its ports and a higher epoch, which fences off earlier attempts.
     BeginAttempt,
+    /// Give the task its former executor and epoch again.
+    ResumeAttempt,
     /// Record the start, and notify the job and its dependents.
     RecordStart,
     /// Stop waiting for an executor.
@@ -108,6 +114,9 @@ pub(super) fn transition(state: TaskState, event: Event) -> (TaskState, Effect) 
     match (state, event) {
         // The precondition admits only a pending task.
         (_, Event::Placed) => (Assigned, Effect::BeginAttempt),
+        (_, Event::Resumed { was_online }) => {
+            (if was_online { Online } else { Assigned }, Effect::ResumeAttempt)
+        }
         (Assigned, Event::Started) => (Online, Effect::RecordStart),
 
         // Cancellation takes precedence over every ending, even a success.
@@ -117,8 +126,8 @@ pub(super) fn transition(state: TaskState, event: Event) -> (TaskState, Effect) 
         },
         (Assigned | Online, Event::AttemptEnded(ending, _)) => match ending {
             Ending::Succeeded => (Finished, EndAttempt(FollowUp::Done)),
-            // Failover. The task is not at fault, so it uses up no retry and has no backoff. A batch task
-            // runs again even if its command had succeeded, because that result was never reported.
+            // Failover. The task is not at fault, so it uses up no retry and has no backoff. Until it
+            // is placed again, its executor can still bring the attempt's result.
             Ending::ExecutorLost | Ending::ExecutorLeft => (Pending, EndAttempt(FollowUp::FailOver)),
             // The problem says nothing about the command: another executor may be able to run it.
             Ending::ExecutorUnable => (Pending, EndAttempt(FollowUp::MoveAndSetAside)),
@@ -128,6 +137,10 @@ pub(super) fn transition(state: TaskState, event: Event) -> (TaskState, Effect) 
             // A service never finishes. A clean exit lengthens its backoff, but cannot fail it.
             Ending::ServiceExited(retries) => {
                 retries.retry(Failures { total: retries.failures.total, ..retries.count_failure() })
+            }
+            Ending::Interrupted(Failures { recent, total }) => {
+                let failures = Failures { recent: recent.saturating_add(1), total: total.saturating_add(1) };
+                (Failed, EndAttempt(FollowUp::FailJob { failures }))
             }
             Ending::Crashed(retries) => retries.retry_or_fail(),
             // Running for too long is no sign of recovery, so it does not reset the failure count.
@@ -149,7 +162,7 @@ pub(super) fn transition(state: TaskState, event: Event) -> (TaskState, Effect) 
 /// The precondition of [`transition`].
 pub(super) fn is_possible(state: TaskState, event: &Event) -> bool {
     match event {
-        Event::Placed => state == Pending,
+        Event::Placed | Event::Resumed { .. } => state == Pending,
         Event::AttemptEnded(Ending::Refused, _) => state == Assigned,
         // `Started` precedes every exit.
         Event::AttemptEnded(Ending::Succeeded | Ending::ServiceExited(_), _) => state != Assigned,

@@ -88,6 +88,8 @@ fn a_task_follows_its_table_and_diagram() {
     };
     machine.check(&[
         ("placed", Placed, &[Pending], Assigned, BeginAttempt),
+        ("resumed", Resumed { was_online: false }, &[Pending], Assigned, ResumeAttempt),
+        ("resumed", Resumed { was_online: true }, &[Pending], Online, ResumeAttempt),
         ("started", Started, &[Assigned], Online, RecordStart),
         ("succeeded", ended(Succeeded), &[Online], Finished, EndAttempt(Done)),
         ("failover", ended(ExecutorLost), held, Pending, EndAttempt(FailOver)),
@@ -102,6 +104,7 @@ fn a_task_follows_its_table_and_diagram() {
         ("retry", ended(ServiceExited(retries(2, 59))), &[Online], Pending, retry(3, 5, 400)),
         ("out of retries", ended(Crashed(retries(2, 59))), held, Failed, fail),
         ("out of retries", ended(TimedOut(retries(2, 60))), held, Failed, fail),
+        ("interrupted", ended(Interrupted(Failures { recent: 2, total: 5 })), held, Failed, fail),
         ("ended while canceling", canceling(Succeeded), &[Online], Canceled, EndAttempt(Done)),
         ("ended while canceling", canceling(Crashed(retries(2, 0))), held, Canceled, EndAttempt(Done)),
         ("ended while canceling", canceling(ExecutorLost), held, Canceled, EndAttempt(Done)),
@@ -121,6 +124,7 @@ fn an_executor_follows_its_table_and_diagram() {
     let task = TaskKey { job: JobId::parse("web").unwrap(), number: 0 };
     let survivor = || Expiry { surviving: vec![task.clone()], ..Expiry::default() };
     let restarted = Expiry { has_restarted: true, ..survivor() };
+    let holdover = || Expiry { has_holdovers: true, ..Expiry::default() };
     let drained = Expiry { is_drained: true, ..survivor() };
 
     let machine = Machine {
@@ -138,6 +142,7 @@ fn an_executor_follows_its_table_and_diagram() {
         ("expired", LeaseExpired(drained), registered, Gone, FailOver(Ending::ExecutorLost)),
         ("left", Left, registered, Gone, FailOver(Ending::ExecutorLeft)),
         ("disconnected", LeaseExpired(survivor()), &[Live, Absent], Absent, RecordAbsence(survivor())),
+        ("disconnected", LeaseExpired(holdover()), &[Live, Absent], Absent, RecordAbsence(holdover())),
         ("disconnected", LeaseExpired(survivor()), removed, AbsentRemoving, RecordAbsence(survivor())),
         ("heartbeat", Heartbeat, &[Absent], Live, EndAbsence),
         ("heartbeat", Heartbeat, &[AbsentRemoving], Removing, EndAbsence),

@@ -71,7 +71,7 @@ pub fn label_filter(selectors: &[v2::Selector]) -> Result<impl Fn(&[pb::Pair]) -
 }
 
 /// Everything that decides whether a task fits somewhere. So if one task finds no room, neither does any with an equal demand;
-/// except for the port that follows from `first_port` and the executor of a system job, which are each task's own.
+/// except for the port that follows from `first_port`, the executor of a system job and volumes, which are each task's own.
 #[derive(Debug)]
 pub(crate) struct Demand {
     pub(crate) rules: pb::PlacementRules,
@@ -94,6 +94,8 @@ pub(crate) struct Demand {
     pub(crate) is_system: bool,
     /// The job's tail. With one, the executor must read tails.
     pub(crate) tail: Option<v2::JobDefinition>,
+    /// Whether the tail has options that only an executor with a durable identity knows.
+    pub(crate) needs_identity: bool,
     /// The encoded rules, ports and tail, by which demands are compared.
     encoded: Vec<u8>,
 }
@@ -121,6 +123,7 @@ impl Demand {
             has_image: extension.container.is_some(),
             is_system: extension.system,
             tail: specification.tail().cloned(),
+            needs_identity: specification.needs_identity(),
             encoded,
             rules,
         })
@@ -147,8 +150,17 @@ impl Demand {
             && self.tail.as_ref() == job.specification().tail()
     }
 
-    /// The only executor on which a task may run, if there is just one.
-    pub(crate) fn only_executor(&self, task: &TaskKey) -> Option<ExecutorId> {
+    pub(crate) fn volumes(&self) -> &[v2::VolumeMount] {
+        self.tail.as_ref().map_or(&[], |tail| &tail.volumes)
+    }
+
+    /// How long a task waits for its volumes; 0 = indefinitely.
+    pub(crate) fn abandons_volumes_after_ms(&self) -> u64 {
+        self.tail.as_ref().map_or(0, |tail| tail.abandon_volumes_after_ms)
+    }
+
+    /// Like [`Tables::only_executor`](super::Tables::only_executor), without regard to volumes.
+    pub(super) fn only_executor(&self, task: &TaskKey) -> Option<ExecutorId> {
         if self.is_system { Some(own_executor(task)) } else { self.pinned }
     }
 
@@ -192,6 +204,7 @@ impl Ord for Demand {
                 it.has_image,
                 it.is_system,
                 it.tail.is_some(),
+                it.needs_identity,
             )
         };
         (plain(self), &self.encoded, &self.shunned).cmp(&(plain(other), &other.encoded, &other.shunned))

@@ -6,7 +6,7 @@ use crate::{
     state::{
         boxed::{BoxedMap, BoxedSet},
         jobs::facts::Task,
-        records::{Record, Stamp, index, replacement, require_own_id, set},
+        records::{Delta, Record, Stamp, index, replacement, require_own_id, set},
     },
     types::{ClusterTime, ExecutorId},
 };
@@ -34,6 +34,10 @@ pub(crate) struct Table {
     pub(crate) lost: BoxedMap<ExecutorId, Arc<v2::LostExecutor>>,
     /// Until when the lost ones are listed.
     pub(crate) lost_until: BoxedSet<(ClusterTime, ExecutorId)>,
+    /// The registrations whose data directory is their identity.
+    pub(crate) identities: BoxedMap<ExecutorId, Arc<v2::ExecutorIdentity>>,
+    /// The executors that have drained themselves in order to shut down.
+    pub(crate) shutting_down: BoxedSet<ExecutorId>,
 }
 
 impl Table {
@@ -81,20 +85,43 @@ impl Table {
             .filter_map(|(_, id)| self.get(*id))
     }
 
-    /// The other registrations of an executor's directory on its host, the oldest first. Only one of all can be alive.
+    /// The registration that may use the volumes and local resources in a data directory.
+    pub(crate) fn owner(&self, directory: u64) -> Option<&pb::Executor> {
+        self.with_directory(directory).next().filter(|first| directory != 0 && self.has_identity(first))
+    }
+
+    pub(crate) fn has_identity(&self, executor: &pb::Executor) -> bool {
+        self.identities.contains_key(&ExecutorId(executor.id))
+    }
+
+    /// The drain that an operator has ordered for an executor, which may also have drained itself.
+    pub(crate) fn operator_drain(&self, executor: &pb::Executor) -> i32 {
+        self.identities
+            .get(&ExecutorId(executor.id))
+            .and_then(|it| it.operator_drain)
+            .unwrap_or(executor.drain)
+    }
+
+    /// The other registrations of an executor's machine, the oldest first. Only one of all can be alive.
     pub(crate) fn twins<'a>(&'a self, executor: &'a pb::Executor) -> impl Iterator<Item = &'a pb::Executor> {
         let all = (executor.directory != 0).then(|| self.with_directory(executor.directory));
         let machine = Machine::from(executor);
-        all.into_iter()
-            .flatten()
-            .filter(move |&other| other.id != executor.id && machine.is_twin(other.into()))
+        all.into_iter().flatten().filter(move |&other| {
+            let have_identities = self.has_identity(executor) && self.has_identity(other);
+            other.id != executor.id && (have_identities || machine.is_twin(other.into()))
+        })
     }
 
     /// See [`State::original_of`](crate::state::State::original_of).
     pub(crate) fn original_of(&self, executor: &pb::Executor) -> Option<&pb::Executor> {
-        self.with_directory(executor.directory)
-            .next()
-            .filter(|&first| first.directory != 0 && !Machine::from(first).is_twin(executor.into()))
+        let copy_of = self.identities.get(&ExecutorId(executor.id)).map(|it| ExecutorId(it.copy_of));
+        let first = self.with_directory(executor.directory).next();
+        let is_another_machine = |first: &&pb::Executor| {
+            first.directory != 0
+                && first.id != executor.id
+                && self.twins(first).all(|it| it.id != executor.id)
+        };
+        copy_of.and_then(|id| self.get(id)).or_else(|| first.filter(is_another_machine))
     }
 
     /// The executor that now has what an earlier registration wrote into this directory.
@@ -160,6 +187,7 @@ impl Tables {
         task.state() == pb::TaskState::Online
             && !task.is_stopping()
             && !self.fleet.absences.contains_key(&ExecutorId(task.executor))
+            && self.readiness.failure(task).is_none()
     }
 }
 
@@ -234,6 +262,25 @@ impl Record for v2::ExecutorLevel {
         record.executor = id.0;
         record.level = *tables.scheduler.hosts.levels.get(id)?;
         Some(record)
+    }
+
+    fn validate(&self, _: &Tables, id: &ExecutorId) -> Result<(), String> {
+        require_own_id(self.executor == id.0)
+    }
+}
+
+impl Record for v2::ExecutorIdentity {
+    type Tables = Tables;
+
+    fn changed(tables: &mut Tables, id: &ExecutorId, new: Option<Self>) {
+        let is_shutting_down = new.as_ref().is_some_and(|it| it.operator_drain.is_some());
+        index(&mut tables.fleet.shutting_down, *id, Delta::add_if(is_shutting_down));
+        tables.scheduler.hosts.identity_changed(*id, new.is_some());
+        set(&mut tables.fleet.identities, id, new.map(Arc::new));
+    }
+
+    fn stored(tables: &Tables, id: &ExecutorId) -> Option<Self> {
+        tables.fleet.identities.get(id).map(|identity| identity.as_ref().clone())
     }
 
     fn validate(&self, _: &Tables, id: &ExecutorId) -> Result<(), String> {

@@ -4,7 +4,7 @@ use crate::{
     level::V2_LEVEL,
     offer::{self, Offer, SLOTS},
     state::{
-        boxed::BoxedMap,
+        boxed::{BoxedMap, BoxedSet},
         jobs::states::is_closed,
         records::{Delta, index, set},
     },
@@ -32,6 +32,8 @@ pub(crate) struct Host {
     pub(crate) offer: Arc<Offer>,
     /// The newest feature level whose options the executor knows, if it has said so.
     level: Option<u32>,
+    /// Whether the executor has a durable identity, and therefore knows the job options of feature level 11.
+    pub(crate) has_identity: bool,
     /// The executor's own labels as `name=value`; the labels of its projects, or the empty tag if it takes all jobs; and the
     /// name of the label for containers, if it has that.
     tags: Arc<[Arc<str>]>,
@@ -88,19 +90,33 @@ pub(crate) struct Hosts {
     by_free: Listing,
     /// The level of each executor that has named one, be it a host or not.
     pub(crate) levels: BoxedMap<ExecutorId, u32>,
+    identities: BoxedSet<ExecutorId>,
 }
 
 impl Hosts {
-    /// Follows an executor's record that was put or deleted. An executor's labels never change, so its tags and stocks stay.
+    /// Follows an executor's record that was put or deleted. Its tags and stocks change only in a takeover.
     pub(crate) fn executor_changed(&mut self, id: ExecutorId, new: Option<&Arc<pb::Executor>>) {
         let old = self.take(id);
         let Some(record) = new.cloned() else { return };
-        if let Some(old) = old {
-            return self.add(Host { record, ..old });
-        }
+        let used = match old {
+            Some(old) if (old.record.slots, &old.record.labels) == (record.slots, &record.labels) => {
+                return self.add(Host { record, ..old });
+            }
+            Some(old) => old.stocks,
+            None => Vec::new(),
+        };
 
-        // An older executor would ignore the options of applied jobs, and so is no host for them.
-        let Some(offer) = Offer::of(&record) else { return };
+        let Some(mut host) = self.build(record) else { return };
+        for stock in &mut host.stocks {
+            stock.used = used.iter().find(|old| old.name == stock.name).map_or(0, |old| old.used);
+        }
+        self.add(host);
+    }
+
+    /// An idle host for an executor. An older executor would ignore the options of applied jobs, and so is none.
+    pub(crate) fn build(&self, record: Arc<pb::Executor>) -> Option<Host> {
+        let offer = Offer::of(&record)?;
+        let id = ExecutorId(record.id);
 
         let own = record.labels.iter().filter(|label| !label.name.starts_with(offer::PREFIX));
         let mut tags = Vec::from_iter(own.map(|label| format!("{}={}", label.name, label.value).into()));
@@ -111,7 +127,16 @@ impl Hosts {
         let amounts = offer::amounts(&record).chain([(SLOTS, record.slots.into())]);
         let stocks = amounts.map(|(name, total)| Stock { name: name.into(), total, used: 0 }).collect();
         let level = self.levels.get(&id).copied();
-        self.add(Host { record, offer: Arc::new(offer), level, tags: tags.into(), stocks });
+        let has_identity = self.identities.contains(&id);
+        Some(Host { record, offer: Arc::new(offer), level, has_identity, tags: tags.into(), stocks })
+    }
+
+    /// Like [`level_changed`](Self::level_changed), for the record of an executor's identity.
+    pub(crate) fn identity_changed(&mut self, id: ExecutorId, exists: bool) {
+        index(&mut self.identities, id, Delta::add_if(exists));
+        if let Some(host) = self.all.get_mut(&id) {
+            host.has_identity = exists;
+        }
     }
 
     /// Follows the record of an executor's level, which was put or deleted. A snapshot has it before the executor's own.

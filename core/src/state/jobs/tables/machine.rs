@@ -1,5 +1,8 @@
-//! Tells whether two registrations are of one machine. An executor gets a new id at each start, and may get another name or
-//! address, while machines that were made from one image have copies of one data directory.
+//! Guesses whether two registrations are of one machine, for executors without a durable identity: those before
+//! version 0.5.0, and all executors below feature level 11. `fleet/identity.rs` has the rule for the others.
+//!
+//! Such an executor may change its name or address, and machines that were made from one image keep sharing the id of
+//! one data directory. Stored logs depend on these guesses, so they must not change.
 
 use quorate_proto::{v1 as pb, v2};
 

@@ -3,17 +3,20 @@
 pub(crate) mod demand;
 pub(crate) mod executors;
 pub(crate) mod history;
+pub(crate) mod holdovers;
 pub(crate) mod hosts;
 pub(crate) mod jobs;
 pub(crate) mod machine;
 pub(crate) mod ports;
 pub(crate) mod preemption;
 pub(crate) mod queue;
+pub(crate) mod readiness;
 pub(crate) mod relations;
 pub(crate) mod reservations;
 pub(crate) mod resources;
 pub(crate) mod scheduler;
 pub(crate) mod service_claims;
+pub(crate) mod volumes;
 
 use crate::{
     state::{RecordId, boxed::BoxedMap, txn::ApplyTxn},
@@ -42,6 +45,12 @@ pub(crate) struct Tables {
     pub(crate) job_types: BoxedMap<String, pb::RegisteredType>,
     /// The files and keys of jobs.
     pub(crate) resources: resources::Table,
+    /// Attempts that may still run although they have lost their tasks.
+    pub(crate) holdovers: holdovers::Table,
+    /// Which attempts fail their readiness checks.
+    pub(crate) readiness: readiness::Table,
+    /// The directories that tasks keep on executors.
+    pub(crate) volumes: volumes::Table,
 }
 
 /// An entry as this feature's rules see it.

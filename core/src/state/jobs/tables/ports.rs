@@ -57,11 +57,12 @@ impl Tables {
         self.jobs.job(&key.job)?.options().own_port(key.number)
     }
 
-    /// The ports of a task that is online, and not being stopped.
+    /// The ports of a task that is online and ready, and not being stopped.
     pub(crate) fn serving_ports(&self, key: &TaskKey) -> Option<&pb::TaskPorts> {
         let ports = self.ports.all.get(key).filter(|it| !it.stopping)?;
         let task = self.jobs.task(key)?;
-        (task.state() == pb::TaskState::Online && !task.is_stopping()).then_some(ports)
+        let is_ready = self.readiness.failure(task).is_none();
+        (task.state() == pb::TaskState::Online && !task.is_stopping() && is_ready).then_some(ports)
     }
 }
 

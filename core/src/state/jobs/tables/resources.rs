@@ -8,7 +8,7 @@ use crate::{
     },
     types::{ClusterTime, Index, JobId},
 };
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2};
 use std::sync::Arc;
 
 /// What resources are looked up by. `Name`, `Job` and `Creator` find only resources that are not garbage.
@@ -30,6 +30,16 @@ pub(crate) enum By {
 pub(crate) struct Table {
     pub(crate) all: BoxedMap<Index, Arc<pb::Resource>>,
     pub(crate) index: BoxedSet<(By, Index)>,
+    /// The persisted local resources of executors that are not registered.
+    pub(crate) stranded: BoxedMap<Index, Arc<v2::StrandedResource>>,
+    stranded_index: BoxedSet<(StrandedBy, Index)>,
+}
+
+/// What stranded resources are looked up by.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum StrandedBy {
+    Job(String),
+    Directory(u64),
 }
 
 impl Table {
@@ -47,6 +57,15 @@ impl Table {
             .range((by.clone(), serial)..=(by, Index(u64::MAX)))
             .filter_map(|(_, serial)| self.all.get(serial))
             .map(Arc::as_ref)
+    }
+
+    /// The serials of the stranded resources that `by` finds.
+    pub(crate) fn stranded_by(&self, by: StrandedBy) -> Vec<Index> {
+        if self.stranded.is_empty() {
+            return Vec::new();
+        }
+        let range = self.stranded_index.range((by.clone(), Index(0))..=(by, Index(u64::MAX)));
+        range.map(|(_, serial)| *serial).collect()
     }
 
     pub(crate) fn named(&self, job: &JobId, id: &str) -> Option<&pb::Resource> {
@@ -100,6 +119,28 @@ impl Record for pb::Resource {
 
     fn validate(&self, _: &Tables, serial: &Index) -> Result<(), String> {
         require_own_id(self.serial == serial.0)
+    }
+}
+
+impl Record for v2::StrandedResource {
+    type Tables = Tables;
+
+    fn changed(tables: &mut Tables, serial: &Index, new: Option<Self>) {
+        let Table { stranded, stranded_index, .. } = &mut tables.resources;
+        for (it, delta) in replacement(stranded.get(serial).map(Arc::as_ref), new.as_ref()) {
+            let job = it.resource.as_ref().map(|resource| resource.job.clone()).unwrap_or_default();
+            index(stranded_index, (StrandedBy::Job(job), *serial), delta);
+            index(stranded_index, (StrandedBy::Directory(it.directory), *serial), delta);
+        }
+        set(stranded, serial, new.map(Arc::new));
+    }
+
+    fn stored(tables: &Tables, serial: &Index) -> Option<Self> {
+        tables.resources.stranded.get(serial).map(|it| it.as_ref().clone())
+    }
+
+    fn validate(&self, _: &Tables, serial: &Index) -> Result<(), String> {
+        require_own_id(self.resource.as_ref().is_some_and(|resource| resource.serial == serial.0))
     }
 }
 

@@ -54,13 +54,24 @@ fn restart(step: Option<&str>) -> Result<Restart, Failure> {
     const FLAG: &str = "--restart-step";
     let mut words = std::env::args_os();
 
-    // The path may lead through a link that an upgrade moves.
-    let called = words.next().map(PathBuf::from).filter(|path| path.components().count() > 1);
-    let program = called.map_or_else(std::env::current_exe, Ok)?;
+    let program = installed_program(words.next().unwrap_or_default().into())?;
 
     let arguments = words.take_while(|word| word != FLAG).chain([FLAG.into()]).collect();
     let step = step.map(|step| if step == "check" { RestartStep::Check } else { RestartStep::Resume });
     Ok(Restart::new(program, arguments, step).flushing_log(crate::output::stderr::finish))
+}
+
+/// The path by which this program was `called`, with the links that an upgrade may move left in it.
+fn installed_program(called: PathBuf) -> std::io::Result<PathBuf> {
+    if called.components().count() > 1 {
+        return Ok(called);
+    }
+
+    // The name is only what the caller claims, so an entry of `PATH` counts only if it leads to this program.
+    let own = std::env::current_exe()?;
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let mut candidates = std::env::split_paths(&path).map(|directory| directory.join(&called));
+    candidates.find(|it| it.canonicalize().is_ok_and(|real| real == own)).map_or(Ok(own), std::path::absolute)
 }
 
 impl AgentArgs {

@@ -293,6 +293,14 @@ pub const SCALE_LEAVE: Duration = Duration::from_secs(20);
 pub(crate) const LAST_OUTPUT: Duration = Duration::from_secs(1);
 /// How long the start of an attempt may hold up others: its command may be on a disk that hangs.
 pub(crate) const START_ALONE: Duration = Duration::from_secs(1);
+/// How long a starting executor waits for the guards that have survived its last process.
+pub(crate) const GUARD_HANDOVER: Duration = Duration::from_secs(10);
+/// How much of its newest output a task with `disconnect` keeps while its executor is not running, in bytes.
+pub(crate) const ORPHAN_OUTPUT_BYTES: u64 = 1024 * 1024;
+/// The pause between two writes of the results of batch attempts.
+pub(crate) const RESULTS_PAUSE: Duration = Duration::from_millis(100);
+/// How long an executor that ends waits for its disk to take the last results.
+pub(crate) const LAST_RESULTS: Duration = Duration::from_secs(5);
 /// Time limit for pulling a container image.
 pub const IMAGE_PULL: Duration = Duration::from_secs(30 * 60);
 /// How long a container engine may take to describe itself, or to create or start a container.

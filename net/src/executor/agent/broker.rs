@@ -99,16 +99,25 @@ impl Broker {
         Arc::new(Self { masters, storage: Arc::new(storage), executor, hosted, address, listener, listens })
     }
 
-    /// Notes the executor's new id, and deletes the local resources of earlier registrations: the cluster has forgotten them.
-    pub(super) fn registered(self: &Arc<Self>, executor: ExecutorId) {
+    pub(super) fn registered(&self, executor: ExecutorId) {
         self.executor.store(executor.0, Relaxed);
+    }
+
+    /// Deletes the local resources of earlier registrations in the background, except those with these serials.
+    pub(super) fn keep_files(self: &Arc<Self>, serials: Vec<u64>) {
         let broker = Arc::clone(self);
-        rt::spawn(rt::blocking(move || broker.storage.clear(|| broker.executor.load(Relaxed))));
+        let executor = self.executor.load(Relaxed);
+        // A later registration has a list of its own.
+        let is_current = move || broker.executor.load(Relaxed) == executor;
+
+        let storage = Arc::clone(&self.storage);
+        rt::spawn(rt::blocking(move || storage.clear(executor, serials, is_current)));
     }
 
     /// Deletes all local resources of an executor that may not register: a removed one would otherwise keep them for ever.
     pub(super) fn kept_out(self: &Arc<Self>) {
         self.registered(ExecutorId(0));
+        self.keep_files(Vec::new());
     }
 
     /// Issues a token to an attempt, and opens the broker's port if this is the first attempt.

@@ -3,7 +3,7 @@
 
 use futures::future::BoxFuture;
 use quorate_core::{
-    agent::ProcessEvent,
+    agent::{Inventory, ProcessEvent},
     types::{AttemptId, ExecutorId, Now, Time},
 };
 use quorate_proto::{v1 as pb, v2};
@@ -51,6 +51,11 @@ impl TaskAttempt {
     #[must_use]
     pub fn tail(&self) -> Option<&v2::JobDefinition> {
         self.tail.as_ref()
+    }
+
+    #[cfg(not(madsim))]
+    pub(super) const fn set_executor(&mut self, executor: ExecutorId) {
+        self.attempt.executor = executor;
     }
 
     pub(super) fn set_broker(&mut self, broker: Option<BrokerAccess>) {
@@ -196,9 +201,50 @@ pub trait Machine: Send + Sync + 'static {
         None
     }
 
-    /// In the new program: the guard of an attempt, with its workplace.
+    /// In the new program: the guard of an attempt that was handed over or has survived, with its workplace.
     fn adopt(&self, _attempt: &TaskAttempt, _output: Output) -> Option<(Self::Guard, Self::Workplace)> {
         None
+    }
+
+    /// What the machine still has from the executor's last process. This is called once, at the start. By default the
+    /// executor has no durable identity, and the methods below have no work to do.
+    fn inventory(&self) -> Option<Inventory> {
+        None
+    }
+
+    /// Like [`check`](Self::check), for the job's readiness check.
+    fn check_readiness(&self, _workplace: &Self::Workplace) -> BoxFuture<'static, Option<String>> {
+        Box::pin(std::future::ready(Some("its executor cannot check readiness".to_owned())))
+    }
+
+    /// Replaces the results that the next [`inventory`](Self::inventory) has, and syncs them.
+    fn store_results(&self, _results: Vec<pb::AttemptReport>) -> impl Future<Output = io::Result<()>> + Send {
+        std::future::ready(Err(io::ErrorKind::Unsupported.into()))
+    }
+
+    /// Deletes a volume that no attempt uses. The error says why some data is left.
+    fn delete_volume(&self, _volume: v2::VolumeName) -> impl Future<Output = Result<(), String>> + Send {
+        std::future::ready(Err("its executor has no volumes".to_owned()))
+    }
+
+    /// Gives the data directory a new id, and syncs it.
+    fn change_directory(&self, _id: u64) -> impl Future<Output = io::Result<()>> + Send {
+        std::future::ready(Err(io::ErrorKind::Unsupported.into()))
+    }
+
+    /// Called when a guard has reported its start. If the job has `disconnect`, dropping the guard no longer kills the attempt
+    /// from now on, unless the attempt is told to end.
+    fn allow_survival(
+        &self,
+        _guard: &mut Self::Guard,
+        _workplace: &Self::Workplace,
+    ) -> impl Future<Output = ()> + Send {
+        std::future::ready(())
+    }
+
+    /// Waits until the executor is to end for a restart, which attempts with `disconnect` survive.
+    fn exit_asked(&self) -> impl Future<Output = ()> + Send {
+        std::future::pending()
     }
 }
 

@@ -16,6 +16,9 @@
 //! A guard kills everything below it when its stdin closes, so a killed agent leaves no work behind; and at the last deadline
 //! that was written to it, so a frozen agent does not either. Signals sent to a whole service do not end a guard, and killing
 //! by the program's name ends only the agent. Only a SIGKILL to the guard itself can leave processes behind.
+//!
+//! The exception is an attempt with `disconnect`. Its guard outlives the agent, and waits for the next one: see
+//! `system/guard/survival.rs`.
 
 mod broker;
 mod clock;
@@ -27,6 +30,7 @@ mod logs;
 #[doc(hidden)]
 pub mod machine;
 mod resources;
+mod results;
 mod roster;
 mod runtime;
 mod service;

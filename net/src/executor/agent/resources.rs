@@ -1,18 +1,28 @@
 //! The files of resources: in `job-resources/EXECUTOR-SERIAL/` of the data directory, or in `quorate-resources/JOB/SERIAL/` of a bucket.
-//! Every method waits for the disk or the store.
+//! `EXECUTOR` is the registration that has created the resource. Every method waits for the disk or the store.
 
 use super::machine::{Bucket, Files};
-use crate::shared::limits::{RESOURCE_FILE_BYTES, RESOURCE_FILES};
+use crate::shared::{
+    limits::{RESOURCE_FILE_BYTES, RESOURCE_FILES},
+    rt::lock,
+};
 use quorate_proto::v1 as pb;
-use std::{io, path::PathBuf, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    io,
+    path::PathBuf,
+    sync::{Arc, Mutex},
+};
 
 pub(super) struct Storage {
-    pub(super) files: Arc<dyn Files>,
-    pub(super) directory: PathBuf,
+    files: Arc<dyn Files>,
+    directory: PathBuf,
     pub(super) bucket: Option<Box<dyn Bucket>>,
     /// Whether tasks may use the directories themselves. Those of other users must not: the executor would follow their links
     /// with its own rights.
-    pub(super) shares_paths: bool,
+    shares_paths: bool,
+    /// The earlier registration that has created a resource, by its serial, once the resource has been looked up.
+    creators: Mutex<BTreeMap<u64, u64>>,
 }
 
 /// Where the files of one resource are: in a directory, or in a folder of the bucket.
@@ -22,18 +32,54 @@ enum Place<'a> {
 }
 
 impl Storage {
+    pub(super) fn new(
+        files: Arc<dyn Files>,
+        directory: PathBuf,
+        bucket: Option<Box<dyn Bucket>>,
+        shares_paths: bool,
+    ) -> Self {
+        Self { files, directory, bucket, shares_paths, creators: Mutex::default() }
+    }
+
+    fn path(&self, creator: u64, serial: u64) -> PathBuf {
+        self.directory.join(format!("{creator}-{serial}"))
+    }
+
+    /// The creator and the serial of each local resource on the disk.
+    fn local(&self) -> impl Iterator<Item = (u64, u64)> {
+        self.files.names(&self.directory).into_iter().filter_map(|name| {
+            let (creator, serial) = name.split_once('-')?;
+            creator.parse().ok().zip(serial.parse().ok())
+        })
+    }
+
+    /// Like [`place`](Self::place), for a local resource that this registration may have inherited from an earlier one.
+    fn look_up(&self, resource: &pb::Resource) -> Place<'_> {
+        let is_inherited =
+            |&(creator, serial): &(u64, u64)| serial == resource.serial && creator != resource.executor;
+        if resource.executor != 0
+            && let Some((creator, serial)) = self.local().find(is_inherited)
+        {
+            lock(&self.creators).insert(serial, creator);
+        }
+        self.place(resource)
+    }
+
     fn place(&self, resource: &pb::Resource) -> Place<'_> {
         match self.bucket.as_deref().filter(|_| resource.executor == 0) {
             Some(bucket) => {
                 Place::Bucket(bucket, format!("quorate-resources/{}/{}/", resource.job, resource.serial))
             }
-            None => Place::Local(self.directory.join(format!("{}-{}", resource.executor, resource.serial))),
+            None => {
+                let creator = lock(&self.creators).get(&resource.serial).copied();
+                Place::Local(self.path(creator.unwrap_or(resource.executor), resource.serial))
+            }
         }
     }
 
     /// Creates and returns the directory of a local resource. The path is empty for a resource in the bucket, and if it is not shared.
     pub(super) fn open(&self, resource: &pb::Resource) -> io::Result<String> {
-        let Place::Local(path) = self.place(resource) else { return Ok(String::new()) };
+        let Place::Local(path) = self.look_up(resource) else { return Ok(String::new()) };
         self.files.create_directory(&path, 0o777)?;
         Ok(if self.shares_paths { path.display().to_string() } else { String::new() })
     }
@@ -69,8 +115,11 @@ impl Storage {
 
     /// Deletes a resource's files. Returns whether none is left.
     pub(super) fn clean(&self, resource: &pb::Resource) -> io::Result<bool> {
-        match self.place(resource) {
-            Place::Local(path) => self.files.remove_tree(&path).map(|()| true),
+        match self.look_up(resource) {
+            Place::Local(path) => {
+                lock(&self.creators).remove(&resource.serial);
+                self.files.remove_tree(&path).map(|()| true)
+            }
             Place::Bucket(bucket, folder) => {
                 let names = bucket.list(&folder, RESOURCE_FILES)?;
                 names.iter().try_for_each(|name| bucket.delete(&format!("{folder}{name}")))?;
@@ -79,16 +128,16 @@ impl Storage {
         }
     }
 
-    /// Deletes the local resources of all registrations but the one whose id `keep` returns.
-    pub(super) fn clear(&self, keep: impl Fn() -> u64) {
-        for name in self.files.names(&self.directory) {
-            let numbers =
-                name.split_once('-').map(|(executor, serial)| [executor, serial].map(str::parse::<u64>));
+    /// Deletes the local resources of registrations other than `executor`, except the `kept` serials, as long as `is_current`.
+    pub(super) fn clear(&self, executor: u64, mut kept: Vec<u64>, is_current: impl Fn() -> bool) {
+        kept.sort_unstable();
 
-            if matches!(numbers, Some([Ok(executor), Ok(_)]) if executor != keep())
-                && let Err(error) = self.files.remove_tree(&self.directory.join(name))
-            {
-                tracing::warn!(%error, "a clean-up left this");
+        for (creator, serial) in self.local().take_while(|_| is_current()) {
+            if creator != executor && kept.binary_search(&serial).is_err() {
+                lock(&self.creators).remove(&serial);
+                if let Err(error) = self.files.remove_tree(&self.path(creator, serial)) {
+                    tracing::warn!(%error, "a clean-up left this");
+                }
             }
         }
     }

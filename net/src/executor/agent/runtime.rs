@@ -9,12 +9,14 @@ use super::{
     logs::LogStore,
     machine::{Attempt, Bucket, Files, Machine, Order, TaskAttempt},
     resources::Storage,
+    results::ResultWriter,
     roster::Roster,
     service::{Names, Service},
-    supervisor::{Shared, Supervisor},
+    supervisor::{CheckRequests, Shared, Supervisor},
 };
 use crate::shared::{
-    rt::{self, Listener, Notify, Semaphore, Tasks, mpsc, oneshot, select, watch},
+    limits::LAST_RESULTS,
+    rt::{self, Listener, Semaphore, Tasks, mpsc, oneshot, select, watch},
     serving::{grpc_port::serve_grpc, http::PortLimits, released::Readable},
 };
 use quorate_core::{
@@ -85,8 +87,7 @@ pub async fn run_executor<H: Machine, M: MasterLink>(
     let masters = Arc::new(masters);
     let logs = LogStore::at(Arc::clone(&files), outputs);
     let shares_paths = config.labels.iter().all(|label| label.name != quorate_core::offer::TASK_USERS);
-    let broker =
-        Broker::new(Arc::clone(&masters), Storage { files, directory: resources, bucket, shares_paths });
+    let broker = Broker::new(Arc::clone(&masters), Storage::new(files, resources, bucket, shares_paths));
 
     let (events, inbox) = mpsc::channel(limits::AGENT_INPUTS);
     let names = Names::default();
@@ -100,20 +101,16 @@ pub async fn run_executor<H: Machine, M: MasterLink>(
 
     let check = config.lease.check;
     let starts = Arc::new(Semaphore::new(STARTS));
-    let agent = if let Some(bytes) = machine.inheritance() {
-        let unread = |why| AgentError::System { source: io::Error::other(format!("its restart: {why}")) };
-        Agent::resume(config, seed, machine.now(), &bytes).map_err(unread)?
-    } else if machine.takes_tails() {
-        Agent::start(config, seed, machine.now())
-    } else {
-        Agent::new(config, seed, machine.now())
-    };
+    let (agent, has_identity) = start_agent(config, seed, &*machine)?;
+    let results = Arc::new(ResultWriter::default());
     let measuring = measure(Arc::clone(&machine), events.clone());
     let restarts = await_restarts(Arc::clone(&machine), events.clone());
     let runtime = Runtime {
         agent,
+        has_identity,
+        results: Arc::clone(&results),
         shared: Arc::new(Shared {
-            machine,
+            machine: Arc::clone(&machine),
             broker: Arc::clone(&broker),
             logs,
             events,
@@ -135,11 +132,28 @@ pub async fn run_executor<H: Machine, M: MasterLink>(
 
     select! {
         result = runtime.run(inbox, check, shutdown) => result,
+        never = results.run(&*machine) => match never {},
         never = measuring => match never {},
         never = restarts => match never {},
         () = broker.run() => Err(AgentError::System { source: io::Error::other("the port of its broker was closed") }),
         () = server => Err(AgentError::Listen { address, source: io::Error::other("it was closed") }),
     }
+}
+
+/// Starts or resumes the agent, and says whether it has a durable identity.
+fn start_agent(config: AgentConfig, seed: u64, machine: &impl Machine) -> Result<(Agent, bool), AgentError> {
+    let mut agent = if let Some(bytes) = machine.inheritance() {
+        let unread = |why| AgentError::System { source: io::Error::other(format!("its restart: {why}")) };
+        Agent::resume(config, seed, machine.now(), &bytes).map_err(unread)?
+    } else if machine.takes_tails() {
+        Agent::start(config, seed, machine.now())
+    } else {
+        Agent::new(config, seed, machine.now())
+    };
+
+    let Some(inventory) = machine.inventory() else { return Ok((agent, false)) };
+    agent.recover(machine.now(), inventory);
+    Ok((agent, true))
 }
 
 async fn measure(machine: Arc<impl Machine>, events: mpsc::Sender<Event>) -> Infallible {
@@ -160,14 +174,16 @@ async fn await_restarts(machine: Arc<impl Machine>, events: mpsc::Sender<Event>)
 /// An attempt that has not ended.
 struct Running {
     orders: mpsc::Sender<Order>,
-    /// Asks for a health check.
-    check: Arc<Notify>,
+    checks: Arc<CheckRequests>,
     /// Its supervisor, which ends when this is dropped.
     _supervisor: Tasks,
 }
 
 struct Runtime<H, M> {
     agent: Agent,
+    /// The agent then says which local resources are deleted.
+    has_identity: bool,
+    results: Arc<ResultWriter>,
     shared: Arc<Shared<H>>,
     masters: Arc<M>,
     contact: Contact,
@@ -197,6 +213,9 @@ impl<H: Machine, M: MasterLink> Runtime<H, M> {
     ) -> Result<(), AgentError> {
         let mut shutdown = pin!(shutdown);
         let mut is_shutting_down = false;
+        let machine = Arc::clone(&self.shared.machine);
+        let mut exit = pin!(machine.exit_asked());
+        let mut is_exiting = false;
 
         loop {
             let has_stopped = self.drain();
@@ -204,6 +223,7 @@ impl<H: Machine, M: MasterLink> Runtime<H, M> {
                 return Err(AgentError::Refused { message });
             }
             if has_stopped {
+                self.store_last_results().await;
                 return Ok(());
             }
 
@@ -219,6 +239,11 @@ impl<H: Machine, M: MasterLink> Runtime<H, M> {
                     is_shutting_down = true;
                     AgentInput::Shutdown.into()
                 }
+                () = &mut exit, if !is_exiting => {
+                    is_exiting = true;
+                    tracing::info!("stopping for a restart: the tasks of jobs with `disconnect` keep running");
+                    ExecutorInput::ShutdownForRestart
+                }
                 Some(event) = inbox.recv() => self.input(event),
                 () = rt::sleep(wait) => AgentInput::Deadline.into(),
             };
@@ -227,6 +252,13 @@ impl<H: Machine, M: MasterLink> Runtime<H, M> {
             if self.agent.is_cut_off() && !was_cut_off {
                 tracing::warn!("the lease has ended: only the tasks of jobs with `disconnect` run on");
             }
+        }
+    }
+
+    async fn store_last_results(&self) {
+        let stored = rt::timeout(LAST_RESULTS, self.results.flush(&*self.shared.machine)).await;
+        if let Err(error) = stored.unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into())) {
+            tracing::error!(%error, "the last results of batch tasks are not stored, so the tasks may run again");
         }
     }
 
@@ -311,6 +343,15 @@ impl<H: Machine, M: MasterLink> Runtime<H, M> {
                 ExecutorOutput::Fetch { attempt, order, container, .. } => {
                     self.fetch(attempt, order, *container);
                 }
+                ExecutorOutput::CheckReadiness { attempt, .. } => {
+                    if let Some(running) = self.running.get(&attempt) {
+                        running.checks.readiness.notify_one();
+                    }
+                }
+                ExecutorOutput::StoreResults { results, .. } => self.results.store(results),
+                ExecutorOutput::KeepFiles { serials, .. } => self.shared.broker.keep_files(serials),
+                ExecutorOutput::DeleteVolume { volume, .. } => self.delete_volume(volume),
+                ExecutorOutput::ChangeDirectory { directory, .. } => self.change_directory(directory),
                 // Not the output itself: it may have the values of secrets.
                 _ => unreachable!("the agent has an output that the executor does not carry out"),
             }
@@ -338,7 +379,7 @@ impl<H: Machine, M: MasterLink> Runtime<H, M> {
             }
             AgentOutput::Check { attempt } => {
                 if let Some(running) = self.running.get(&attempt) {
-                    running.check.notify_one();
+                    running.checks.health.notify_one();
                 }
             }
             AgentOutput::Terminate { attempt } => self.order(&attempt, Order::Terminate),
@@ -420,7 +461,7 @@ impl<H: Machine, M: MasterLink> Runtime<H, M> {
         };
 
         let (orders, inbox) = mpsc::channel(ORDERS);
-        let check = Arc::new(Notify::new());
+        let checks = Arc::default();
 
         let executor = self.agent.executor().unwrap_or(ExecutorId(0));
         let supervisor = Supervisor {
@@ -433,12 +474,12 @@ impl<H: Machine, M: MasterLink> Runtime<H, M> {
             is_adopted,
             has_output: !self.started.insert(id.clone()),
             orders: inbox,
-            check: Arc::clone(&check),
+            checks: Arc::clone(&checks),
         };
 
         let mut task = Tasks::default();
         task.spawn(supervisor.supervise());
-        self.running.insert(id, Running { orders, check, _supervisor: task });
+        self.running.insert(id, Running { orders, checks, _supervisor: task });
     }
 
     /// Fetches an image in the background, until the attempt that it is to replace has ended, or has another order.
@@ -455,6 +496,31 @@ impl<H: Machine, M: MasterLink> Runtime<H, M> {
         self.fetches.insert(key, task);
     }
 
+    fn delete_volume(&self, volume: v2::VolumeName) {
+        let shared = Arc::clone(&self.shared);
+        rt::spawn(async move {
+            let outcome = shared.machine.delete_volume(volume.clone()).await;
+            let v2::VolumeName { job, task, name, .. } = &volume;
+            match &outcome {
+                Ok(()) => tracing::info!(job, task, name, "deleted a volume"),
+                Err(why) => tracing::warn!(job, task, name, why, "a volume cannot be deleted"),
+            }
+            let _ = shared.events.send(Event::Input(ExecutorInput::VolumeDeleted { volume, outcome })).await;
+        });
+    }
+
+    fn change_directory(&self, directory: u64) {
+        let id = format!("{directory:012x}");
+        tracing::warn!(id, "the data directory is a copy of another executor's, and gets a new id");
+
+        let shared = Arc::clone(&self.shared);
+        rt::spawn(async move {
+            if let Err(error) = shared.machine.change_directory(directory).await {
+                tracing::error!(%error, "the new id of the data directory cannot be stored");
+            }
+        });
+    }
+
     fn order(&self, attempt: &AttemptId, order: Order) {
         if let Some(running) = self.running.get(attempt) {
             // A closed channel: the attempt has ended. A full one: it already has its orders.
@@ -467,6 +533,9 @@ impl<H: Machine, M: MasterLink> Runtime<H, M> {
             AgentTrace::Registered { executor } => {
                 self.names.add(executor);
                 self.shared.broker.registered(executor);
+                if !self.has_identity {
+                    self.shared.broker.keep_files(Vec::new());
+                }
                 tracing::info!(%executor, "registered");
             }
             AgentTrace::Fenced { reason } => tracing::warn!(reason, "fenced: all work is being killed"),

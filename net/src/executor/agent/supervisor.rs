@@ -40,8 +40,14 @@ pub(super) struct Supervisor<H> {
     /// Its guard is from the executor's last program.
     pub(super) is_adopted: bool,
     pub(super) orders: mpsc::Receiver<Order>,
-    /// Asks for a health check.
-    pub(super) check: Arc<Notify>,
+    pub(super) checks: Arc<CheckRequests>,
+}
+
+/// Asks a supervisor for checks.
+#[derive(Default)]
+pub(super) struct CheckRequests {
+    pub(super) health: Notify,
+    pub(super) readiness: Notify,
 }
 
 impl<H: Machine> Supervisor<H> {
@@ -66,9 +72,12 @@ impl<H: Machine> Supervisor<H> {
 
     /// Reports an event of the attempt to the agent.
     async fn say(&self, event: ProcessEvent) {
-        let input = AgentInput::Process { attempt: self.attempt.id.clone(), event };
+        self.send(AgentInput::Process { attempt: self.attempt.id.clone(), event }.into()).await;
+    }
+
+    async fn send(&self, input: ExecutorInput) {
         // If the receiving loop has ended, the agent has ended, too.
-        let _ = self.shared.events.send(Event::Input(input.into())).await;
+        let _ = self.shared.events.send(Event::Input(input)).await;
     }
 
     /// Starts the attempt, and returns how it ended. The error says why it could not start.
@@ -90,7 +99,7 @@ impl<H: Machine> Supervisor<H> {
         {
             let fetched =
                 ExecutorInput::Fetched { attempt: self.attempt.id.clone(), order: 0, digest: Ok(digest) };
-            let _ = self.shared.events.send(Event::Input(fetched)).await;
+            self.send(fetched).await;
         }
 
         let permit = self.permit().await.ok_or_else(ends)?;
@@ -147,6 +156,7 @@ impl<H: Machine> Supervisor<H> {
         workplace: &H::Workplace,
     ) -> Option<ProcessEvent> {
         let mut checks = FuturesUnordered::new();
+        let mut readiness_checks = FuturesUnordered::new();
         let mut turns = self.shared.roster.turns();
         let permit_ends = Instant::now() + START_ALONE;
 
@@ -161,15 +171,22 @@ impl<H: Machine> Supervisor<H> {
                     let deadline = *self.deadline.borrow_and_update();
                     guard.order(Order::Deadline(deadline)).await;
                 }
-                () = self.check.notified() => checks.push(self.shared.machine.check(&self.attempt, workplace)),
+                () = self.checks.health.notified() => checks.push(self.shared.machine.check(&self.attempt, workplace)),
                 Some(failure) = checks.next() => self.say(ProcessEvent::Checked { failure }).await,
+                () = self.checks.readiness.notified() => {
+                    readiness_checks.push(self.shared.machine.check_readiness(workplace));
+                }
+                Some(failure) = readiness_checks.next() => {
+                    self.send(ExecutorInput::ReadinessChecked { attempt: self.attempt.id.clone(), failure }).await;
+                }
                 () = sleep_until(permit_ends), if permit.is_some() => drop(permit.take()),
                 report = guard.report(), if !is_lent => {
                     drop(permit.take());
-                    match report {
-                        Some(ProcessEvent::Started) => self.say(ProcessEvent::Started).await,
-                        end => return end,
+                    if report != Some(ProcessEvent::Started) {
+                        return report;
                     }
+                    self.shared.machine.allow_survival(guard, workplace).await;
+                    self.say(ProcessEvent::Started).await;
                 }
             }
         }

@@ -5,7 +5,6 @@ use crate::executor::agent::machine::TaskAttempt;
 use quorate_proto::{v1 as pb, v2};
 use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
-    sync::Arc,
     time::Duration,
 };
 use tokio::{
@@ -63,9 +62,8 @@ impl OwnHost {
         Self { name, local: local.unwrap_or(Ipv4Addr::LOCALHOST.into()) }
     }
 
-    /// The attempt with the variables that say where others reach it, unless its job sets them itself.
-    pub(super) fn tell(&self, attempt: &TaskAttempt) -> Arc<TaskAttempt> {
-        let mut attempt = attempt.clone();
+    /// Adds the variables that say where others reach an attempt, unless its job sets them itself.
+    pub(super) fn add_variables(&self, attempt: &mut TaskAttempt) {
         let job = &mut attempt.definition;
 
         let ports = job
@@ -74,7 +72,6 @@ impl OwnHost {
             .map(|port| (format!("QUORATE_HOST_PORT_{}", port.name.to_uppercase()), port.number.to_string()));
         let own = ports.chain([("QUORATE_HOST".to_owned(), self.name.clone())]);
         job.environment.splice(..0, own.map(|(name, value)| pb::Pair { name, value }));
-        Arc::new(attempt)
     }
 
     /// Where a health check connects: for a named port, to the address that discovery publishes.

@@ -67,22 +67,28 @@ pub(super) fn memory_limit() -> Option<u64> {
 
 /// Takes a group over. The error says why nothing can be enforced.
 pub(super) fn prepare(choice: &CgroupChoice) -> Result<PathBuf, String> {
+    let is_delegated = |group: &Path| {
+        ["user.delegate", "trusted.delegate"]
+            .iter()
+            .any(|mark| rustix::fs::getxattr(group, *mark, &mut [0_u8; 8]).is_ok())
+    };
+    let own = own().unwrap_or_else(|| MOUNT.into());
+    // With `DelegateSubgroup=executor`, systemd starts the executor in the subgroup, beside the guards that have survived.
+    let parent = own.parent().filter(|parent| own.ends_with(OWN) && is_delegated(parent));
+
     let group = match choice {
         CgroupChoice::Off => return Err("its setting cgroup is off".to_owned()),
         CgroupChoice::At(group) => std::path::absolute(group).map_err(|error| error.to_string())?,
-        CgroupChoice::Auto => own().unwrap_or_else(|| MOUNT.into()),
+        CgroupChoice::Auto => parent.unwrap_or(&own).to_owned(),
     };
     let controllers = fs::read_to_string(group.join("cgroup.controllers"))
         .map_err(|_| format!("{} is no group of cgroups v2", group.display()))?;
 
-    let is_marked = |name| rustix::fs::getxattr(&group, name, &mut [0_u8; 8]).is_ok();
     let is_alone = || {
         fs::read_to_string(group.join("cgroup.procs"))
             .is_ok_and(|all| all.trim() == std::process::id().to_string())
     };
-    if *choice == CgroupChoice::Auto
-        && !((is_marked("user.delegate") || is_marked("trusted.delegate")) && is_alone())
-    {
+    if *choice == CgroupChoice::Auto && parent.is_none() && !(is_delegated(&group) && is_alone()) {
         return Err(
             "no control group is delegated to it: run it with Delegate=yes, or give it --cgroup".to_owned()
         );

@@ -8,11 +8,15 @@
 //! attempt-output/      what attempts have written: see `logs`
 //! containers/NAME      the files of containers: see `container`
 //! job-resources/       local resources: see `resources`
+//! results              how batch attempts have ended: a `RegisterExecutorRequest` of `quorate.v2` with only `results`
+//! guards/NAME          the guards that outlive the executor: see `guard::survival`
+//! volumes/             see `volumes`
 //! ```
 
 use super::remove::{Left, remove_tree};
 use crate::executor::agent::error::AgentError;
 use quorate_core::types::{AttemptId, JobId};
+use quorate_proto::{message, v1 as pb, v2, wire::Wire as _};
 use rustix::{
     fs::{FlockOperation, OFlags, flock},
     io::Errno,
@@ -30,6 +34,7 @@ const MARK: &str = "executor";
 /// The mark file while it is written.
 const MARK_ASIDE: &str = "executor.new";
 const MARK_TEXT: &str = "quorate executor directory 1 ";
+const RESULTS: &str = "results";
 const LOCK: &str = "lock";
 const WORK: &str = "work";
 const TRASH: &str = "trash";
@@ -69,7 +74,7 @@ impl Drop for DataDirectory {
 }
 
 impl DataDirectory {
-    /// Creates the directory if it is missing, locks it, and removes what an earlier run left.
+    /// Creates the directory if it is missing, and locks it.
     pub(super) fn open(given: &Path) -> Result<Self, AgentError> {
         let failed = |source| AgentError::Data { path: given.to_owned(), source };
         make(given).map_err(failed)?;
@@ -83,10 +88,16 @@ impl DataDirectory {
             None => mark(&path).map_err(failed)?,
         };
 
-        for name in [WORK, TRASH] {
-            clear(&path.join(name)).map_err(failed)?;
-        }
         Ok(Self { path, id, lock })
+    }
+
+    /// Removes the working directories that an earlier run has left, except those of the attempts that have survived it.
+    pub(super) fn clear(&self, survivors: &[&AttemptId]) -> Result<(), AgentError> {
+        let work = self.work();
+        let kept = Vec::from_iter(survivors.iter().map(|attempt| work.of(attempt)));
+
+        let cleared = clear(&self.path.join(WORK), &kept).and_then(|()| clear(&self.path.join(TRASH), &[]));
+        cleared.map_err(|source| AgentError::Data { path: self.path.clone(), source })
     }
 
     /// Locks the directory of an executor that has restarted in place, and leaves all in it as it is.
@@ -120,6 +131,18 @@ impl DataDirectory {
         self.path.join("containers")
     }
 
+    pub(super) fn guards(&self) -> PathBuf {
+        self.path.join("guards")
+    }
+
+    pub(super) fn volumes(&self) -> PathBuf {
+        self.path.join("volumes")
+    }
+
+    pub(super) fn identity(&self) -> IdentityFiles {
+        IdentityFiles(self.path.clone())
+    }
+
     /// Lets tasks of other users pass through to their working directories, and closes all else to them.
     pub(super) fn admit_tasks(&self) -> io::Result<()> {
         for directory in [self.output(), self.resources(), self.path.join(TRASH)] {
@@ -144,6 +167,30 @@ impl DataDirectory {
 
     pub(super) fn work(&self) -> WorkDirectories {
         WorkDirectories { path: self.path.clone(), trash: AtomicU64::new(0) }
+    }
+}
+
+/// The files that an executor's next process reports from. Every method blocks.
+#[derive(Clone, Debug)]
+pub(super) struct IdentityFiles(PathBuf);
+
+impl IdentityFiles {
+    pub(super) fn set_id(&self, id: u64) -> io::Result<()> {
+        replace(&self.0, MARK, format!("{MARK_TEXT}{id:012x}\n").as_bytes())
+    }
+
+    pub(super) fn results(&self) -> io::Result<Vec<pb::AttemptReport>> {
+        match fs::read(self.0.join(RESULTS)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+            bytes => Ok(v2::RegisterExecutorRequest::decode(bytes?.into())?.results),
+        }
+    }
+
+    pub(super) fn set_results(&self, results: Vec<pb::AttemptReport>) -> io::Result<()> {
+        if results.is_empty() && !self.0.join(RESULTS).exists() {
+            return Ok(());
+        }
+        replace(&self.0, RESULTS, &message!(v2::RegisterExecutorRequest { results: results }).encode_to_vec())
     }
 }
 
@@ -208,13 +255,13 @@ pub(super) fn make_place(directory: &Path) -> io::Result<()> {
     }
 }
 
-/// Closes an attempt's directory to all but its owner, and lets that owner reach it whatever the executor's umask is.
-pub(super) fn make_reachable(directory: &Path) -> io::Result<()> {
-    for above in directory.ancestors().skip(1).take(2) {
+/// Lets the owner of a directory pass through the `levels` directories above it, whatever the executor's umask is.
+pub(super) fn make_reachable(directory: &Path, levels: usize) -> io::Result<()> {
+    for above in directory.ancestors().skip(1).take(levels) {
         let mode = fs::metadata(above)?.permissions().mode();
         fs::set_permissions(above, Permissions::from_mode(mode | OTHERS_PASS))?;
     }
-    make_private(directory)
+    Ok(())
 }
 
 /// Closes a directory to all but its owner.
@@ -345,21 +392,26 @@ fn lock(path: &Path) -> Result<File, AgentError> {
     }
 }
 
-/// Gives the directory its id. The mark file is written aside and renamed, so it is never there in part.
+/// Gives the directory its id.
 fn mark(path: &Path) -> io::Result<u64> {
     let mut bytes = [0; 8];
     File::open("/dev/urandom")?.read_exact(&mut bytes)?;
     let id = (u64::from_le_bytes(bytes) >> (u64::BITS - ID_BITS)).max(1);
 
-    let aside = path.join(MARK_ASIDE);
+    IdentityFiles(path.to_owned()).set_id(id)?;
+    Ok(id)
+}
+
+/// Writes a file under another name and renames it, so that it is never there in part.
+fn replace(directory: &Path, name: &str, content: &[u8]) -> io::Result<()> {
+    let aside = directory.join(format!("{name}.new"));
     let mut file =
         OpenOptions::new().write(true).create(true).truncate(true).mode(PRIVATE_FILE).open(&aside)?;
-    writeln!(file, "{MARK_TEXT}{id:012x}")?;
+    file.write_all(content)?;
     file.sync_all()?;
 
-    fs::rename(&aside, path.join(MARK))?;
-    File::open(path)?.sync_all()?;
-    Ok(id)
+    fs::rename(&aside, directory.join(name))?;
+    File::open(directory)?.sync_all()
 }
 
 /// Reads the id from the text of a mark file.
@@ -368,16 +420,17 @@ fn parse(mark: &str) -> Option<u64> {
     (id != 0 && id < 1 << ID_BITS).then_some(id)
 }
 
-/// Creates one of the executor's own directories, or empties it.
-fn clear(path: &Path) -> io::Result<()> {
+/// Creates one of the executor's own directories, or empties it of all but the `kept` directories of attempts.
+fn clear(path: &Path, kept: &[PathBuf]) -> io::Result<()> {
     match fs::symlink_metadata(path) {
         Ok(found) if !found.is_dir() => {
             let why = "is no directory: to work on another disk, mount that there, or name a directory on it";
             return Err(io::Error::other(format!("{} {why}", path.display())));
         }
+        Ok(_) if !kept.is_empty() => clear_attempts(path, kept),
         // A guard of the earlier run may still be killing processes that work there.
         Ok(_) => match remove_tree(path) {
-            left if left.iter().any(|left| left.path == path) => clear_attempts(path),
+            left if left.iter().any(|left| left.path == path) => clear_attempts(path, kept),
             left => tell(&left),
         },
         Err(_) => {}
@@ -385,8 +438,9 @@ fn clear(path: &Path) -> io::Result<()> {
     fs::create_dir_all(path)
 }
 
-/// Empties a `work` that is a mounted disk, where only directories named like attempts belong to the executor.
-fn clear_attempts(work: &Path) {
+/// Empties a `work` that cannot be removed as a whole. On a mounted disk, only directories named like attempts belong to the
+/// executor.
+fn clear_attempts(work: &Path, kept: &[PathBuf]) {
     let below = |path: &Path, good: &dyn Fn(&str) -> bool| -> Vec<PathBuf> {
         let entries = fs::read_dir(path).into_iter().flatten().flatten();
         let own = |entry: &fs::DirEntry| entry.file_name().to_str().is_some_and(good);
@@ -400,7 +454,10 @@ fn clear_attempts(work: &Path) {
 
     for job in below(work, &|name| JobId::parse(name).is_some()) {
         for task in below(&job, &number) {
-            below(&task, &number).iter().for_each(|attempt| tell(&remove_tree(attempt)));
+            below(&task, &number)
+                .iter()
+                .filter(|it| !kept.contains(it))
+                .for_each(|attempt| tell(&remove_tree(attempt)));
             let _ = fs::remove_dir(task);
         }
         let _ = fs::remove_dir(job);
@@ -494,7 +551,7 @@ mod tests {
     fn a_data_directory_of_the_first_release_is_adopted() {
         let files = [("work/j.1/0/17/left", "x"), ("trash/3/left", "x"), (LOCK, ""), ("agent.log", "x")];
         let place = Place::with("released", &files);
-        DataDirectory::open(&place.0).unwrap();
+        DataDirectory::open(&place.0).unwrap().clear(&[]).unwrap();
         assert!(!place.0.join("work/j.1").exists() && !place.0.join("trash/3").exists());
         assert!(place.0.join("agent.log").exists() && place.0.join(MARK).exists());
         // A first start that was interrupted, on a new file system.
@@ -506,14 +563,15 @@ mod tests {
         let place = Place::with("links", &[("kept/0/1/file", "x")]);
         let path = place.0.join("data");
         let data = DataDirectory::open(&path).unwrap();
+        data.clear(&[]).unwrap();
         symlink(place.0.join("kept"), path.join("work/j")).unwrap();
         let task = TaskKey { job: JobId::parse("j").unwrap(), number: 0 };
         assert!(data.work().discard(&AttemptId { task, epoch: Epoch(1) }).is_none());
         drop(data);
-        drop(DataDirectory::open(&path).unwrap());
+        DataDirectory::open(&path).unwrap().clear(&[]).unwrap();
         fs::remove_dir(path.join(WORK)).unwrap();
         symlink(place.0.join("kept"), path.join(WORK)).unwrap();
-        let error = DataDirectory::open(&path).unwrap_err().to_string();
+        let error = DataDirectory::open(&path).unwrap().clear(&[]).unwrap_err().to_string();
         assert!(error.contains("is no directory"), "{error}");
         assert!(place.0.join("kept/0/1/file").exists());
     }

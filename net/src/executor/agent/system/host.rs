@@ -30,7 +30,8 @@ pub struct HostConfig {
     pub users: Option<TaskUsers>,
     /// What runs the tasks of jobs with an image. `None`: the executor gets no such tasks.
     pub containers: Option<ContainerEngine>,
-    /// How it restarts while its tasks run on. `None`: it does not.
+    /// How it restarts in place. With this, the tasks of jobs with `disconnect` also survive a crash of the executor, and
+    /// its exit after SIGUSR1. `None`: all tasks end with the executor.
     pub restart: Option<Restart>,
 }
 

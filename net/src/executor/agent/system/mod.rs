@@ -4,6 +4,7 @@ mod address;
 mod cgroups;
 mod container;
 mod data;
+mod descriptors;
 mod environment;
 mod fault;
 mod files;
@@ -18,6 +19,7 @@ mod restart;
 mod run;
 mod usage;
 mod users;
+mod volumes;
 
 pub use address::own_address;
 pub use cgroups::CgroupChoice;

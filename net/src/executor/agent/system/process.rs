@@ -1,47 +1,49 @@
 //! The real processes of attempts: each has a directory, an environment, a control group and a guard.
 
 mod adoption;
+mod running;
+mod survivors;
 
 pub(super) use adoption::Adopted;
+pub(super) use survivors::Remains;
 
 use super::{
     address::OwnHost,
     cgroups::{self, Group},
     container::{Container, Containers},
-    data::{WorkDirectories, make_place, make_reachable},
+    data::{IdentityFiles, WorkDirectories, make_place, make_private, make_reachable, tell},
     environment::Environment,
     fault::{is_of_the_machine, not_started},
-    guard::{Adoption, GuardCommand, Mode, Report, Terms, enclosure, groups_in_session, user},
+    guard::{GuardCommand, Mode, Terms, enclosure, user},
     health, inputs,
+    remove::remove_tree,
     restart::Restarter,
     usage::{Meter, Root},
     users::{TaskUser, UserPool},
+    volumes::Volumes,
 };
 use crate::{
     executor::agent::{
         clock,
-        machine::{Attempt, Guard, Loan, Machine, Order, Output, TaskAttempt},
+        machine::{Attempt, Loan, Machine, Output, TaskAttempt},
     },
     shared::{
         limits::{LAST_OUTPUT, START_ALONE},
         rt::lock,
     },
 };
-use futures::{
-    FutureExt as _,
-    future::{BoxFuture, Shared},
-};
+use futures::{FutureExt as _, future::BoxFuture};
 use quorate_core::{
-    agent::ProcessEvent,
-    limits,
-    types::{AttemptId, Now, Time},
+    agent::{Inventory, ProcessEvent},
+    types::{AttemptId, ExecutorId, Now, Time},
 };
 use quorate_proto::{v1 as pb, v2};
-use rustix::process::{Pid, Signal, kill_process_group};
+use running::{Pipes, RunningGuard, event_of, keep, orphaned};
+use rustix::process::{Pid, Signal};
 use std::{
+    collections::BTreeSet,
     ffi::OsString,
     io,
-    os::fd::OwnedFd,
     path::PathBuf,
     process::Stdio,
     sync::{Arc, Mutex},
@@ -49,11 +51,10 @@ use std::{
 };
 use tokio::{
     fs,
-    io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines},
-    net::unix::pipe,
-    process::{Child, Command},
+    io::{AsyncBufReadExt as _, BufReader},
+    process::Command,
     sync::RwLock,
-    task::{JoinHandle, JoinSet},
+    task::{JoinSet, spawn_blocking},
     time::timeout,
 };
 
@@ -77,6 +78,14 @@ pub(super) struct Processes {
     pub(super) adopted: Mutex<Adopted>,
     /// Shared by those who have read output and not stored it yet. A restart takes it for itself.
     pub(super) outputs: Arc<RwLock<()>>,
+    pub(super) identity: IdentityFiles,
+    /// What the executor has found at its start, until the agent takes it.
+    pub(super) inventory: Mutex<Option<Inventory>>,
+    pub(super) volumes: Arc<Volumes>,
+    /// Where the guards that outlive the executor have their directories. `None`: no guard does.
+    pub(super) guards: Option<PathBuf>,
+    /// The attempts that have a directory there.
+    pub(super) surviving: Mutex<BTreeSet<AttemptId>>,
 }
 
 /// What is prepared for an attempt before it starts.
@@ -107,53 +116,6 @@ impl Workplace {
     }
 }
 
-/// A running guard. Dropping it closes the guard's stdin, which kills the attempt.
-pub(super) struct RunningGuard {
-    id: Pid,
-    /// `None`: the executor's last program has started it.
-    child: Option<Child>,
-    orders: pipe::Sender,
-    reports: Lines<BufReader<pipe::Receiver>>,
-    printed: Arc<pipe::Receiver>,
-    /// The task's first process, once the guard has reported it.
-    process: Option<i32>,
-    /// The tokio task that stores the attempt's output, and returns the beginning of it.
-    output: JoinHandle<Vec<u8>>,
-    container: Option<Arc<Container>>,
-    /// Resolves when the container runs; `None` once that was reported. It is shared so that it keeps its result.
-    container_start: Option<Shared<BoxFuture<'static, Result<Pid, String>>>>,
-    /// A container that is asked to end before it is known to run gets its signal then.
-    is_asked_to_end: bool,
-}
-
-/// The ends of a guard's stdin, stdout and stderr.
-struct Pipes {
-    orders: pipe::Sender,
-    reports: pipe::Receiver,
-    printed: pipe::Receiver,
-}
-
-impl Pipes {
-    fn new([orders, reports, printed]: [OwnedFd; 3]) -> io::Result<Self> {
-        Ok(Self {
-            orders: pipe::Sender::from_owned_fd(orders)?,
-            reports: pipe::Receiver::from_owned_fd(reports)?,
-            printed: pipe::Receiver::from_owned_fd(printed)?,
-        })
-    }
-
-    /// Takes those of a guard that was just started, and returns them with its id.
-    fn of(child: &mut Child) -> io::Result<(Pid, Self)> {
-        let id = child.id().and_then(|id| Pid::from_raw(id.cast_signed()));
-        let (Some(id), Some(orders), Some(reports), Some(printed)) =
-            (id, child.stdin.take(), child.stdout.take(), child.stderr.take())
-        else {
-            return Err(io::ErrorKind::NotFound.into());
-        };
-        Ok((id, Self::new([orders.into_owned_fd()?, reports.into_owned_fd()?, printed.into_owned_fd()?])?))
-    }
-}
-
 impl Machine for Processes {
     type Workplace = Workplace;
     type Guard = RunningGuard;
@@ -171,28 +133,32 @@ impl Machine for Processes {
     }
 
     async fn prepare_full(&self, attempt: &TaskAttempt) -> Result<Workplace, ProcessEvent> {
-        let attempt = self.own_host.tell(attempt);
+        let attempt = self.complete(attempt);
         if attempt.definition.container.is_some() {
             let container = self.prepare_container(&attempt).await?;
             return Ok(Workplace { container: Some(Arc::new(container)), ..Workplace::new(attempt) });
         }
 
         let directory = self.prepare_directory(&attempt).await?;
-        let user = self.user(&attempt.definition)?;
+        let user = self.user(&attempt)?;
         // A submitted job has no files, secrets or resources.
-        let is_submitted = attempt.specification.options.is_none();
+        let is_submitted = attempt.specification.options.is_none() && attempt.tail().is_none();
         if is_submitted && user.is_none() {
             return Ok(Workplace { directory, ..Workplace::new(attempt) });
         }
 
         let secrets = self.secrets.clone();
         let cgroup = self.cgroup.clone();
+        let volumes = Arc::clone(&self.volumes);
         let is_own_directory = attempt.definition.working_directory.is_empty();
-        let prepared = tokio::task::spawn_blocking(move || {
+        let prepared = spawn_blocking(move || {
             let owner = user.as_ref().map(|it| it.account).filter(|_| is_own_directory);
             let failed = |error| not_started(true, format!("{}: {error}", directory.display()));
 
-            owner.map_or(Ok(()), |_| make_reachable(&directory)).map_err(failed)?;
+            volumes.provide(&attempt, user.as_ref())?;
+            if owner.is_some() {
+                make_reachable(&directory, 2).and_then(|()| make_private(&directory)).map_err(failed)?;
+            }
             let secrets = inputs::provide(&attempt, &directory, secrets.as_deref())?;
             owner.map_or(Ok(()), |owner| owner.take_over(&directory)).map_err(failed)?;
 
@@ -248,19 +214,11 @@ impl Machine for Processes {
     }
 
     fn check(&self, _: &Attempt, workplace: &Workplace) -> BoxFuture<'static, Option<String>> {
-        let attempt = &workplace.attempt;
-        let check = attempt.definition.health.clone().unwrap_or_default();
-        let command = (!check.argv.is_empty()).then(|| self.check_command(workplace, &check));
+        self.run_check(workplace, workplace.attempt.definition.health.clone().unwrap_or_default())
+    }
 
-        let connected = workplace.container.as_ref().filter(|_| command.is_none());
-        if let Some(why) = connected.and_then(|it| it.closed_port(check.port)) {
-            return std::future::ready(Some(why)).boxed();
-        }
-
-        // A task of its own, because starting a command blocks while its directory is on a disk that hangs.
-        let mut task = JoinSet::new();
-        task.spawn(health::check(self.own_host.checked(attempt, &check), check, command));
-        async move { task.join_next().await?.unwrap_or_else(|error| Some(error.to_string())) }.boxed()
+    fn check_readiness(&self, workplace: &Workplace) -> BoxFuture<'static, Option<String>> {
+        self.run_check(workplace, *workplace.attempt.definition.readiness.clone().unwrap_or_default())
     }
 
     async fn finish(
@@ -282,6 +240,7 @@ impl Machine for Processes {
             None => adoption::reap(guard.id).await,
         }
         if let Some(container) = &workplace.container {
+            container.set_survives(false);
             // The guard has done this, unless it was killed.
             container.kill().await;
         }
@@ -339,6 +298,38 @@ impl Machine for Processes {
         if let Some(removal) = self.work.discard(attempt) {
             removals.spawn_blocking(removal);
         }
+        if let Some(directory) = self.guard_directory(attempt) {
+            removals.spawn_blocking(move || tell(&remove_tree(&directory)));
+        }
+    }
+
+    fn inventory(&self) -> Option<Inventory> {
+        lock(&self.inventory).take()
+    }
+
+    async fn store_results(&self, results: Vec<pb::AttemptReport>) -> io::Result<()> {
+        let identity = self.identity.clone();
+        spawn_blocking(move || identity.set_results(results)).await?
+    }
+
+    async fn delete_volume(&self, volume: v2::VolumeName) -> Result<(), String> {
+        Arc::clone(&self.volumes).delete(volume, self.containers.as_ref().map(|it| it.engine)).await
+    }
+
+    async fn change_directory(&self, id: u64) -> io::Result<()> {
+        let identity = self.identity.clone();
+        spawn_blocking(move || identity.set_id(id)).await?
+    }
+
+    async fn allow_survival(&self, guard: &mut RunningGuard, workplace: &Workplace) {
+        self.arrange_survival(guard, workplace).await;
+    }
+
+    async fn exit_asked(&self) {
+        match &self.restarter {
+            Some(restarter) => restarter.exit_asked().await,
+            None => std::future::pending().await,
+        }
     }
 }
 
@@ -347,6 +338,19 @@ impl Processes {
     pub(super) async fn finish_removals(&self) {
         let mut removals = std::mem::take(&mut *lock(&self.removals));
         while removals.join_next().await.is_some() {}
+    }
+
+    /// The attempt with all that only its executor knows.
+    fn complete(&self, attempt: &TaskAttempt) -> Arc<TaskAttempt> {
+        let mut attempt = attempt.clone();
+        // Until the executor has registered, all its attempts are survivors.
+        if attempt.executor == ExecutorId(0) {
+            attempt.set_executor(ExecutorId(lock(&self.adopted).executor));
+        }
+
+        self.own_host.add_variables(&mut attempt);
+        self.volumes.add_variables(&mut attempt);
+        Arc::new(attempt)
     }
 
     /// Begins to store a guard's output, and to measure its processes.
@@ -367,6 +371,7 @@ impl Processes {
             container: workplace.container.clone(),
             container_start: None,
             is_asked_to_end: false,
+            survives: false,
         }
     }
 
@@ -387,11 +392,15 @@ impl Processes {
     }
 
     /// The user of a new attempt, if tasks run as others. The job may then have only its own project's files of secrets.
-    fn user(&self, job: &v2::JobDefinition) -> Result<Option<TaskUser>, ProcessEvent> {
+    fn user(&self, attempt: &TaskAttempt) -> Result<Option<TaskUser>, ProcessEvent> {
         let Some(users) = &self.users else { return Ok(None) };
+        let job = &attempt.definition;
         inputs::require_own_secrets(job)?;
 
-        let user = users.take(&job.project);
+        let user = match self.volumes.of(attempt) {
+            Some(volumes) => users.take_for(&job.project, &volumes),
+            None => users.take(&job.project),
+        };
         user.map(Some).ok_or_else(|| not_started(true, "all ids of its task_users are in use".to_owned()))
     }
 
@@ -405,8 +414,11 @@ impl Processes {
 
         let attempt = Arc::clone(attempt);
         let secrets = self.secrets.clone();
-        let prepared =
-            tokio::task::spawn_blocking(move || Container::prepare(containers, &attempt, secrets.as_deref()));
+        let volumes = Arc::clone(&self.volumes);
+        let prepared = spawn_blocking(move || {
+            volumes.provide(&attempt, None)?;
+            Container::prepare(containers, &attempt, secrets.as_deref(), volumes.of(&attempt).as_deref())
+        });
         prepared.await.map_err(|error| not_started(true, error.to_string()))?
     }
 
@@ -415,7 +427,7 @@ impl Processes {
         if stated.is_empty() {
             let directory = self.work.of(&attempt.id);
             let place = directory.clone();
-            let made = tokio::task::spawn_blocking(move || make_place(&place)).await;
+            let made = spawn_blocking(move || make_place(&place)).await;
 
             return match made.unwrap_or_else(|error| Err(io::Error::other(error))) {
                 Ok(()) => Ok(directory),
@@ -431,6 +443,21 @@ impl Processes {
             Ok(_) => Err(not_started(false, format!("{what} is no directory"))),
             Err(error) => Err(not_started(is_of_the_machine(&error), format!("{what}: {error}"))),
         }
+    }
+
+    fn run_check(&self, workplace: &Workplace, check: v2::HealthCheck) -> BoxFuture<'static, Option<String>> {
+        let attempt = &workplace.attempt;
+        let command = (!check.argv.is_empty()).then(|| self.check_command(workplace, &check));
+
+        let connected = workplace.container.as_ref().filter(|_| command.is_none());
+        if let Some(why) = connected.and_then(|it| it.closed_port(check.port)) {
+            return std::future::ready(Some(why)).boxed();
+        }
+
+        // A task of its own, because starting a command blocks while its directory is on a disk that hangs.
+        let mut task = JoinSet::new();
+        task.spawn(health::check(self.own_host.checked(attempt, &check), check, command));
+        async move { task.join_next().await?.unwrap_or_else(|error| Some(error.to_string())) }.boxed()
     }
 
     fn check_command(&self, workplace: &Workplace, check: &v2::HealthCheck) -> health::Verdict {
@@ -480,66 +507,6 @@ impl Processes {
     }
 }
 
-impl Guard for RunningGuard {
-    async fn order(&mut self, order: Order) {
-        if let (Order::Terminate, Some(container)) = (order, &self.container) {
-            self.is_asked_to_end = true;
-            return container.terminate();
-        }
-        let _dead = self.orders.write_all(&order.encode()).await;
-    }
-
-    async fn report(&mut self) -> Option<ProcessEvent> {
-        while let Some(start) = self.container_start.clone() {
-            tokio::select! {
-                // The guard's report of a start is only about the engine's command.
-                report = self.own_report() => if !matches!(report, Some(ProcessEvent::Started)) {
-                    return report;
-                },
-                started = start => return Some(self.announce(started).await),
-            }
-        }
-        self.own_report().await
-    }
-}
-
-impl RunningGuard {
-    /// Tells the guard the first process of its container, and returns the event of the start.
-    async fn announce(&mut self, started: Result<Pid, String>) -> ProcessEvent {
-        match started {
-            Ok(first) => _ = self.orders.write_all(&Adoption(first).encode()).await,
-            Err(why) => return not_started(true, why),
-        }
-
-        if let Some(container) = self.container.as_ref().filter(|_| self.is_asked_to_end) {
-            container.terminate();
-        }
-
-        self.container_start = None;
-        ProcessEvent::Started
-    }
-
-    async fn own_report(&mut self) -> Option<ProcessEvent> {
-        let line = self.reports.next_line().await.ok()??;
-
-        Some(match Report::parse(&line)? {
-            Report::Started { process } => {
-                self.process = Some(process);
-                ProcessEvent::Started
-            }
-            Report::Exited { code } => {
-                ProcessEvent::Ended { end: pb::AttemptEnd::Exited, code, message: String::new() }
-            }
-            Report::Signaled { signal } => {
-                let message = format!("ended by signal {signal}");
-                ProcessEvent::Ended { end: pb::AttemptEnd::Signaled, code: signal, message }
-            }
-            Report::NotStarted { message } => not_started(false, message),
-            Report::Unable { message } => not_started(true, message),
-        })
-    }
-}
-
 /// Assigns the blame for a guard that could not be spawned. The guard is started with the job's arguments and directory: an
 /// error about these is the job's fault, any other this executor's.
 fn no_guard(attempt: &TaskAttempt, error: &io::Error) -> ProcessEvent {
@@ -547,44 +514,4 @@ fn no_guard(attempt: &TaskAttempt, error: &io::Error) -> ProcessEvent {
         error.kind() == io::ErrorKind::InvalidInput || error.kind() == io::ErrorKind::ArgumentListTooLong;
     let bad_directory = !attempt.definition.working_directory.is_empty() && !is_of_the_machine(error);
     not_started(!bad_arguments && !bad_directory, format!("its guard: {error}"))
-}
-
-/// The guard died without reporting an end: kills the task's process group.
-///
-/// A guard can die between starting its task and reporting it. The task is then found in the guard's session, whose id is not
-/// reused before the guard is reaped.
-async fn orphaned(reported: Option<i32>, guard: Pid) -> ProcessEvent {
-    let session = guard.as_raw_pid().cast_unsigned();
-    let groups = match reported.and_then(Pid::from_raw) {
-        Some(group) => vec![group],
-        None => tokio::task::spawn_blocking(move || groups_in_session(session)).await.unwrap_or_default(),
-    };
-    if groups.is_empty() {
-        return not_started(true, "its guard ended before it started anything".to_owned());
-    }
-
-    for group in groups {
-        let _ = kill_process_group(group, Signal::KILL);
-    }
-    let message = "its guard was killed".to_owned();
-    ProcessEvent::Ended { end: pb::AttemptEnd::Signaled, code: Signal::KILL.as_raw(), message }
-}
-
-/// Stores what the task writes until both its outputs are closed. Returns the beginning, where an engine says why it has failed.
-async fn keep(pipe: Arc<pipe::Receiver>, outputs: Arc<RwLock<()>>, output: Output) -> Vec<u8> {
-    let mut beginning = Vec::new();
-    let mut buffer = vec![0; limits::OUTPUT_CHUNK_BYTES];
-
-    while pipe.readable().await.is_ok() {
-        let _storing = outputs.read().await;
-        let length = match pipe.try_read(&mut buffer) {
-            Ok(length @ 1..) => length,
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => continue,
-            Ok(0) | Err(_) => break,
-        };
-
-        beginning.extend(buffer[..length].iter().take(limits::GUARD_REPORT_BYTES - beginning.len()));
-        output(buffer[..length].to_vec()).await;
-    }
-    beginning
 }

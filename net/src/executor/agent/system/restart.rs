@@ -3,25 +3,18 @@
 //! The process executes its program anew, so the guards stay its children, and a service manager sees no end. Their pipes travel in a
 //! socket that becomes the new program's stdin. If that program dies, the pipes close, and the guards kill as after any crash.
 
-use super::container::Enforcement;
+use super::{container::Enforcement, descriptors};
 use crate::executor::agent::machine::Loan;
-use rustix::{
-    fs::{MemfdFlags, memfd_create},
-    net::{
-        RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer, SendAncillaryMessage,
-        SendFlags, recvmsg, sendmsg,
-    },
-};
+use rustix::fs::{MemfdFlags, memfd_create};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use std::{
     ffi::OsString,
     fs::File,
-    io::{self, IoSlice, IoSliceMut},
-    mem::MaybeUninit,
+    io,
     net::SocketAddr,
     os::{
-        fd::{AsFd as _, BorrowedFd, OwnedFd},
+        fd::{AsFd as _, OwnedFd},
         unix::{fs::FileExt as _, net::UnixStream, process::CommandExt as _},
     },
     path::PathBuf,
@@ -32,8 +25,6 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// Of all that is handed over, and of the guards' protocol. It changes only if an older or a newer program could not go on.
 pub(super) const FORMAT: u32 = 1;
-/// Descriptors in one message. Linux takes 253.
-const DESCRIPTORS: usize = 240;
 /// How long the next program may take to name its terms.
 const CHECK: Duration = Duration::from_secs(30);
 
@@ -113,12 +104,19 @@ pub(super) struct Restarter {
     terms: Value,
     findings: Findings,
     signal: tokio::sync::Mutex<Signal>,
+    /// SIGUSR1: the executor ends, and something else starts it again.
+    exit: tokio::sync::Mutex<Signal>,
 }
 
 impl Restarter {
     pub(super) fn new(how: Restart, terms: Value, findings: Findings) -> io::Result<Self> {
+        let exit = signal(SignalKind::user_defined1())?;
         let signal = signal(SignalKind::from_raw(rustix::process::Signal::URG.as_raw()))?;
-        Ok(Self { how, terms, findings, signal: signal.into() })
+        Ok(Self { how, terms, findings, signal: signal.into(), exit: exit.into() })
+    }
+
+    pub(super) async fn exit_asked(&self) {
+        self.exit.lock().await.recv().await;
     }
 
     /// Waits for a signal after which the program, as it is installed then, can take over.
@@ -187,7 +185,7 @@ impl Restarter {
         );
 
         let (own, other) = UnixStream::pair()?;
-        all.chunks(DESCRIPTORS).try_for_each(|some| send(&own, some))?;
+        all.chunks(descriptors::PER_MESSAGE).try_for_each(|some| descriptors::send(&own, some))?;
         Ok(other)
     }
 }
@@ -205,28 +203,15 @@ fn read(file: OwnedFd) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-fn send(socket: &UnixStream, descriptors: &[BorrowedFd<'_>]) -> io::Result<()> {
-    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(DESCRIPTORS))];
-    let mut control = SendAncillaryBuffer::new(&mut space);
-    let fits = control.push(SendAncillaryMessage::ScmRights(descriptors));
-    debug_assert!(fits, "there is space for a whole chunk");
-
-    sendmsg(socket, &[IoSlice::new(&[0])], &mut control, SendFlags::DONTWAIT)?;
-    Ok(())
-}
-
 /// Takes all descriptors that wait in stdin.
 fn receive() -> io::Result<Vec<OwnedFd>> {
     let mut all = Vec::new();
 
     loop {
-        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(DESCRIPTORS))];
-        let mut control = RecvAncillaryBuffer::new(&mut space);
-        recvmsg(io::stdin(), &mut [IoSliceMut::new(&mut [0])], &mut control, RecvFlags::CMSG_CLOEXEC)?;
-
-        let Some(RecvAncillaryMessage::ScmRights(descriptors)) = control.drain().next() else {
+        let some = descriptors::receive(io::stdin())?;
+        if some.is_empty() {
             return Ok(all);
-        };
-        all.extend(descriptors);
+        }
+        all.extend(some);
     }
 }

@@ -8,9 +8,10 @@ use super::{
     guard::GuardCommand,
     host::HostConfig,
     object_store,
-    process::{Adopted, Processes},
+    process::{Adopted, Processes, Remains},
     restart::{self, Findings, Inheritance, RestartStep, Restarter},
     users::UserPool,
+    volumes::Volumes,
 };
 use crate::{
     executor::agent::{
@@ -25,7 +26,7 @@ use crate::{
     },
     tls::Acceptor,
 };
-use quorate_core::agent::AgentConfig;
+use quorate_core::agent::{AgentConfig, Inventory};
 use quorate_proto::v1 as pb;
 use serde_json::{Value, json};
 use std::{
@@ -59,7 +60,7 @@ pub struct AgentRuntimeConfig {
 
 /// Runs an executor until `shutdown` resolves; then stops its tasks, removes it from the cluster and returns.
 ///
-/// Dropping the future kills all tasks: their guards' pipes close.
+/// Dropping the future kills all tasks: their guards' pipes close. [`HostConfig::restart`] makes an exception.
 ///
 /// # Errors
 /// The executor could not start, or the cluster refuses its configuration.
@@ -106,11 +107,16 @@ pub async fn run_agent_on<M: MasterLink>(
     // do not inherit it.
     let _children = signal(SignalKind::child()).map_err(system)?;
     let users = host.users.clone().map(|users| UserPool::new(users, rt::random() as u32));
-    let Beginning { data, containers, mut findings, adopted } = if step == Some(RestartStep::Resume) {
-        resume(&config, &host, users.as_ref())?
-    } else {
-        begin(&config, &host).await?
-    };
+    let Beginning { data, containers, mut findings, adopted, mut inventory } =
+        if step == Some(RestartStep::Resume) {
+            resume(&config, &host, users.as_ref())?
+        } else {
+            begin(&config, &host, users.as_ref()).await?
+        };
+
+    let (volumes, names) = Volumes::open(data.volumes(), users.clone());
+    inventory.volumes = names;
+    env!("CARGO_PKG_VERSION").clone_into(&mut inventory.version);
 
     config.agent.directory = data.id();
     let labels =
@@ -139,6 +145,11 @@ pub async fn run_agent_on<M: MasterLink>(
         open_files: findings.open_files,
         cgroup: findings.cgroup.clone(),
         own_host: OwnHost::of(&config.agent.address).await,
+        identity: data.identity(),
+        inventory: Some(inventory).into(),
+        volumes: Arc::new(volumes),
+        guards: host.restart.is_some().then(|| data.guards()),
+        surviving: Default::default(),
         restarter: host
             .restart
             .map(|how| Restarter::new(how, terms, findings))
@@ -174,22 +185,31 @@ struct Beginning {
     containers: Option<Arc<Containers>>,
     findings: Findings,
     adopted: Adopted,
+    /// Its results and its survivors.
+    inventory: Inventory,
 }
 
-/// Clears away what an earlier run has left, and finds out what the machine offers.
-async fn begin(config: &AgentRuntimeConfig, host: &HostConfig) -> Result<Beginning, AgentError> {
+/// Takes over or clears away what an earlier run has left, and finds out what the machine offers.
+async fn begin(
+    config: &AgentRuntimeConfig,
+    host: &HostConfig,
+    users: Option<&Arc<UserPool>>,
+) -> Result<Beginning, AgentError> {
     let open_files = raise_descriptors();
     check_files(config.agent.slots);
 
     let data = DataDirectory::open(&config.data)?;
     tracing::info!(directory = %config.data.display(), id = format!("{:012x}", data.id()), "data directory");
-    container::kill_leftovers(&data, &[]);
+    let failed = |source| AgentError::Data { path: config.data.clone(), source };
+    let (adopted, inventory) = recover(&data, host, users).map_err(failed)?;
+    container::kill_leftovers(&data, &adopted.containers());
+    data.clear(&Vec::from_iter(inventory.survivors.iter().map(|it| &it.attempt)))?;
 
     let (cgroup, mut labels) = host.prepare()?;
     if host.users.is_some() {
-        data.admit_tasks().map_err(|source| AgentError::Data { path: config.data.clone(), source })?;
+        data.admit_tasks().map_err(failed)?;
     }
-    let containers = open_containers(host, &data).await?;
+    let containers = open_containers(host, &data, &adopted.containers()).await?;
     labels.extend(containers.iter().flat_map(|it| it.labels()));
 
     let findings = Findings {
@@ -199,7 +219,33 @@ async fn begin(config: &AgentRuntimeConfig, host: &HostConfig) -> Result<Beginni
         cgroup,
         enforcement: containers.as_ref().map(|it| it.enforcement).unwrap_or_default(),
     };
-    Ok(Beginning { data, containers, findings, adopted: Adopted::default() })
+    Ok(Beginning { data, containers, findings, adopted, inventory })
+}
+
+/// Adopts the guards that have survived an earlier run, and reads the results that it has left.
+fn recover(
+    data: &DataDirectory,
+    host: &HostConfig,
+    users: Option<&Arc<UserPool>>,
+) -> io::Result<(Adopted, Inventory)> {
+    let mut inventory = Inventory::default();
+    inventory.results = data.identity().results().map_err(|error| {
+        io::Error::other(format!(
+            "its file `results`: {error}; without that file, finished tasks may run again"
+        ))
+    })?;
+
+    let mut remains = Remains::collect(data, host.containers.is_some());
+    if !remains.results.is_empty() {
+        // The executor's own record of a result comes last and so counts: it knows more causes, such as a lack of memory.
+        inventory.results.splice(..0, std::mem::take(&mut remains.results));
+        data.identity().set_results(inventory.results.clone())?;
+    }
+    remains.remove_ended();
+
+    let mut adopted = Adopted::default();
+    inventory.survivors = adopted.add_orphans(remains.orphans, users)?;
+    Ok((adopted, inventory))
 }
 
 /// Goes on where the last program was. The lease is running, so nothing here waits for an engine.
@@ -217,17 +263,18 @@ fn resume(
     let containers = host
         .containers
         .map(|engine| Containers::resume(engine, findings.enforcement, &data, &adopted.containers()));
-    Ok(Beginning { data, containers, findings, adopted })
+    Ok(Beginning { data, containers, findings, adopted, inventory: Inventory::default() })
 }
 
 async fn open_containers(
     host: &HostConfig,
     data: &DataDirectory,
+    kept: &[&str],
 ) -> Result<Option<Arc<Containers>>, AgentError> {
     let Some(engine) = host.containers else { return Ok(None) };
 
     let refused = |why| AgentError::System { source: io::Error::other(format!("containers: {why}")) };
-    Containers::open(engine, &host.cgroup, data).await.map(Some).map_err(refused)
+    Containers::open(engine, &host.cgroup, data, kept).await.map(Some).map_err(refused)
 }
 
 /// Warns if the limit of open files is too low for the slots offered.

@@ -10,7 +10,7 @@ use std::{
     fs, io,
     ops::RangeInclusive,
     os::unix::fs::lchown,
-    path::Path,
+    path::{Path, PathBuf},
     process::Command,
     sync::{Arc, Mutex},
 };
@@ -152,6 +152,8 @@ struct PoolState {
     /// The offset of the next id to try.
     next: u64,
     in_use: BTreeSet<u32>,
+    /// The ids that own volumes, each with the directory of its task's volumes.
+    reserved: BTreeMap<u32, PathBuf>,
 }
 
 /// The account of one attempt. Dropping it frees its id.
@@ -173,6 +175,30 @@ impl UserPool {
         Some(TaskUser { account, pool: Arc::clone(self) })
     }
 
+    /// Like [`take`](Self::take), for the task whose volumes are in `volumes`. All its attempts get the same id.
+    pub(super) fn take_for(self: &Arc<Self>, project: &str, volumes: &Path) -> Option<TaskUser> {
+        let owner = lock(&self.state).reserved.iter().find(|(_, it)| *it == volumes).map(|(id, _)| *id);
+        if let Some(id) = owner.filter(|_| !self.users.projects.contains_key(project)) {
+            return Some(self.take_again([id, id]));
+        }
+
+        let user = self.take(project)?;
+        self.reserve(user.account.user, volumes);
+        Some(user)
+    }
+
+    /// Keeps an id from all tasks but the one whose volumes are in `volumes`.
+    pub(super) fn reserve(&self, id: u32, volumes: &Path) {
+        if self.users.ids.contains(&id) {
+            lock(&self.state).reserved.entry(id).or_insert_with(|| volumes.to_owned());
+        }
+    }
+
+    /// Frees the ids that were reserved for `volumes`, which is deleted.
+    pub(super) fn release(&self, volumes: &Path) {
+        lock(&self.state).reserved.retain(|_, it| it != volumes);
+    }
+
     /// The account that an attempt has had before the executor's restart.
     pub(super) fn take_again(self: &Arc<Self>, [user, group]: [u32; 2]) -> TaskUser {
         lock(&self.state).in_use.insert(user);
@@ -187,7 +213,7 @@ impl UserPool {
         for _ in 0..count {
             let id = first + (state.next % count) as u32;
             state.next += 1;
-            if state.in_use.insert(id) {
+            if !state.reserved.contains_key(&id) && state.in_use.insert(id) {
                 return Some(Account { user: id, group: id });
             }
         }

@@ -40,6 +40,20 @@ pub(super) fn fixed(engine: ContainerEngine, files: &Path) -> Vec<String> {
     FOR_ALL.iter().chain(own).map(|&flag| flag.to_owned()).chain([mount]).collect()
 }
 
+/// Mounts the volumes that are in `directory`. No form creates a missing volume.
+pub(super) fn volumes(engine: ContainerEngine, directory: &Path, volumes: &[v2::VolumeMount]) -> Vec<String> {
+    let mount = |volume: &v2::VolumeMount| {
+        let source = directory.join(&volume.name);
+        match engine {
+            ContainerEngine::Podman => format!("--volume={}:{}:Z", source.display(), volume.path),
+            ContainerEngine::Docker => {
+                format!("--mount=type=bind,src={},dst={}", source.display(), volume.path)
+            }
+        }
+    };
+    volumes.iter().map(mount).collect()
+}
+
 pub(super) fn limits(resources: &[pb::Amount], enforcement: Enforcement) -> Vec<String> {
     let flags = resources.iter().flat_map(|pb::Amount { name, amount }| match name.as_str() {
         // Unlike `--cpus`, a quota may exceed the machine's processors, as the executor's `resources` may.

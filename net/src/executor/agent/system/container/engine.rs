@@ -120,6 +120,15 @@ impl ContainerEngine {
         }
     }
 
+    /// Makes the files that containers have written in `directory` deletable, and returns whether that has changed anything.
+    /// Without root, Podman gives them to user ids that only its own user namespace can change.
+    pub(in crate::executor::agent) async fn reclaim(self, directory: &Path) -> bool {
+        let Some(directory) = directory.to_str().filter(|_| self == Self::Podman) else { return false };
+        let arguments =
+            ["unshare", "find", directory, "-xdev", "-type", "d", "-exec", "chown", "-h", "0:0", "{}", "+"];
+        self.call(&arguments, ENGINE_CALL).await.is_ok()
+    }
+
     async fn probe_podman(self) -> Result<Enforcement, String> {
         let host = &self.info().await?["host"];
         if host["serviceIsRemote"] == true {

@@ -68,6 +68,8 @@ pub(in crate::executor::agent) struct Container {
     memory: Option<u64>,
     /// Whether the engine may have it.
     may_exist: AtomicBool,
+    /// Whether it keeps running when this is dropped, for the executor's next process.
+    survives: AtomicBool,
     running: OnceLock<Running>,
     checks: Checks,
 }
@@ -90,18 +92,20 @@ pub(in crate::executor::agent) struct LentContainer {
 }
 
 impl Container {
-    /// Writes the attempt's files and variables. This blocks, and does not call the engine.
+    /// Writes the attempt's files and variables. This blocks, and does not call the engine. `volumes` is the directory of the
+    /// task's volumes.
     pub(in crate::executor::agent) fn prepare(
         shared: Arc<Containers>,
         attempt: &TaskAttempt,
         secrets: Option<&Path>,
+        volumes: Option<&Path>,
     ) -> Result<Self, ProcessEvent> {
         let task = &attempt.id.task;
         let name = format!("{}{}-{}-{:08x}", shared.prefix, task.job, task.number, rt::random() as u32);
         let mut container = Self::named(shared, attempt, &name);
 
         let variables = container.write_inputs(attempt, secrets)?;
-        container.creation = container.arguments(attempt, variables);
+        container.creation = container.arguments(attempt, variables, volumes);
         Ok(container)
     }
 
@@ -116,6 +120,7 @@ impl Container {
             creation: Vec::new(),
             memory: memory.map(|it| it.amount).filter(|_| shared.enforcement.memory),
             may_exist: AtomicBool::new(false),
+            survives: AtomicBool::new(false),
             running: OnceLock::new(),
             checks: Checks::default(),
             shared,
@@ -150,6 +155,10 @@ impl Container {
         container
     }
 
+    pub(in crate::executor::agent) fn set_survives(&self, survives: bool) {
+        self.survives.store(survives, Relaxed);
+    }
+
     fn write_inputs(&self, attempt: &TaskAttempt, secrets: Option<&Path>) -> Result<Variables, ProcessEvent> {
         let directory = &self.enclosure.directory;
         let files = self.enclosure.mounted();
@@ -169,7 +178,7 @@ impl Container {
         Ok(variables)
     }
 
-    fn arguments(&self, attempt: &TaskAttempt, variables: Variables) -> Vec<String> {
+    fn arguments(&self, attempt: &TaskAttempt, variables: Variables, volumes: Option<&Path>) -> Vec<String> {
         let job = &attempt.definition;
         let mut words = vec![
             "create".to_owned(),
@@ -180,6 +189,7 @@ impl Container {
 
         words.extend(variables.arguments);
         words.extend(arguments::fixed(self.engine(), &self.enclosure.mounted()));
+        words.extend(volumes.into_iter().flat_map(|it| arguments::volumes(self.engine(), it, &job.volumes)));
         words.extend(arguments::limits(&job.resources, self.shared.enforcement));
         let shared_memory = self.wanted.shared_memory_bytes;
         words.extend((shared_memory != 0).then(|| format!("--shm-size={shared_memory}")));
@@ -356,6 +366,10 @@ impl Container {
 
 impl Drop for Container {
     fn drop(&mut self) {
+        if self.survives.load(Relaxed) {
+            return;
+        }
+
         // Without a runtime the executor is ending, and its next start removes the rest.
         let Ok(runtime) = Handle::try_current() else { return };
         let directory = self.enclosure.directory.clone();

@@ -38,7 +38,7 @@ use tokio::sync::Semaphore;
 /// What the containers of an executor share.
 #[derive(Debug)]
 pub(super) struct Containers {
-    engine: ContainerEngine,
+    pub(super) engine: ContainerEngine,
     pub(super) enforcement: Enforcement,
     directory: PathBuf,
     /// The beginning of the names of this executor's containers. It has the id of the data directory.
@@ -48,11 +48,12 @@ pub(super) struct Containers {
 }
 
 impl Containers {
-    /// Checks the engine, and removes the containers that an earlier run has left in it.
+    /// Checks the engine, and removes the containers that an earlier run has left in it, except the `kept` ones.
     pub(super) async fn open(
         engine: ContainerEngine,
         cgroup: &CgroupChoice,
         data: &DataDirectory,
+        kept: &[&str],
     ) -> Result<Arc<Self>, String> {
         let directory = data.containers();
         let mut enforcement = engine.probe(&directory).await?;
@@ -64,7 +65,7 @@ impl Containers {
         made.map_err(|error| format!("{}: {error}", directory.display()))?;
 
         let containers = Self::new(engine, enforcement, data);
-        containers.remove_leftovers().await?;
+        containers.remove_leftovers(kept).await?;
 
         tracing::info!(%engine, "tasks with an image run in containers");
         if let Some(resources) = enforcement.missing() {
@@ -116,10 +117,11 @@ impl Containers {
         self.images.digest(image)
     }
 
-    async fn remove_leftovers(&self) -> Result<(), String> {
+    async fn remove_leftovers(&self, kept: &[&str]) -> Result<(), String> {
         let names = self.engine.call(&["ps", "--all", "--format={{.Names}}"], ENGINE_CALL).await;
+        let names = names.map_err(|error| error.message)?;
 
-        for name in names.map_err(|error| error.message)?.lines().filter(|it| it.starts_with(&self.prefix)) {
+        for name in names.lines().filter(|it| it.starts_with(&self.prefix) && !kept.contains(it)) {
             // A failure does not stop the executor: the container is dead, and its guard may be removing it too.
             match self.engine.call(&[&REMOVE[..], &[name]].concat(), ENGINE_CALL).await {
                 Ok(_) => tracing::info!(name, "removed a container of an earlier run"),

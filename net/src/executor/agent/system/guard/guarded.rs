@@ -1,6 +1,6 @@
 //! A command of the user's own under a guard: it ends in time even if this process is stopped or killed.
 
-use super::{Mode, Report, Terms, stdin};
+use super::{super::descriptors, Mode, Report, Terms};
 use crate::executor::agent::{GuardCommand, machine::Order};
 use quorate_core::types::Time;
 use std::{
@@ -56,7 +56,8 @@ impl Guarded {
         let (own, other) = std::os::unix::net::UnixStream::pair()?;
         let mode = transparent.map_or(Mode::Attached, |(_, grace)| Mode::Transparent(grace));
         if let Some((stdin, _)) = transparent {
-            stdin::send(&own, stdin)?;
+            // The guard's own stdin is the socket, on which this must come before the first order.
+            descriptors::send(&own, &[stdin])?;
         }
 
         Command::new(guard.program)

@@ -4,9 +4,10 @@ mod command;
 mod descendants;
 pub(super) mod enclosure;
 mod guarded;
+mod orders;
 mod protocol;
 mod signals;
-mod stdin;
+mod survival;
 pub(super) mod user;
 mod warning;
 mod wind_down;
@@ -15,19 +16,21 @@ pub use command::GuardCommand;
 pub(super) use descendants::groups_in_session;
 pub(super) use enclosure::Enclosure;
 pub use guarded::Guarded;
+pub(super) use protocol::Survive;
 pub(crate) use protocol::{Adoption, Mode, Report, Terms};
 pub use signals::ignores_hangup;
+pub(super) use survival::{GuardDirectory, SurvivalTerms};
 pub(super) use wind_down::REMOVE;
 
-use super::{cgroups, fault::is_of_the_machine};
-use crate::executor::agent::{clock, machine::Order};
+use super::{cgroups, descriptors, fault::is_of_the_machine};
+use crate::executor::agent::clock;
 use quorate_core::types::Time;
 use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
-    io::Errno,
+    io::{Errno, retry_on_intr},
     process::{
-        Pid, Resource, Rlimit, Signal, WaitStatus, geteuid, getpid, getrlimit, kill_process_group,
-        set_child_subreaper, setpgid, setrlimit, setsid,
+        Pid, Resource, Rlimit, Signal, WaitStatus, geteuid, getpid, getrlimit, set_child_subreaper, setpgid,
+        setrlimit, setsid,
     },
     thread::{CapabilitySet, capabilities, set_name, set_no_new_privs},
     time::{Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, timerfd_create, timerfd_settime},
@@ -35,6 +38,7 @@ use rustix::{
 use signals::Signals;
 use std::{
     ffi::OsString,
+    fs::File,
     io::{self, Write as _},
     os::{
         fd::{AsFd as _, OwnedFd},
@@ -42,6 +46,7 @@ use std::{
     },
     process::{Command, ExitCode, Stdio},
 };
+use survival::Survival;
 
 /// The name of a guard's process: `pkill quorate` is meant to end the agent, not its guards.
 const NAME: &core::ffi::CStr = c"task-guard";
@@ -84,6 +89,8 @@ pub fn run_guard_os(arguments: &[OsString]) -> ExitCode {
                 Some(container) => guard.finish_container(&container, program),
                 None => guard.finish(),
             };
+            guard.handle_signals();
+            guard.survival.iter_mut().for_each(|survival| survival.finish(&end));
             report(terms.mode, &end);
             ExitCode::SUCCESS
         }
@@ -125,6 +132,9 @@ struct Guard {
     partial: Vec<u8>,
     /// The container to which the first process attaches, if the task is one.
     container: Option<Enclosure>,
+    /// The reading end of the task's output, from the start of a task without a deadline until its survival begins.
+    output: Option<File>,
+    survival: Option<Survival>,
 }
 
 impl Guard {
@@ -141,6 +151,10 @@ impl Guard {
         // The task must begin in its control group, and the guard must not stay there: it would be throttled and killed with it.
         let group = std::env::var_os(cgroups::VARIABLE).map(std::path::PathBuf::from);
         group.as_deref().map_or(Ok(()), cgroups::join).map_err(unable)?;
+        // The pipe can be opened only before it is given to the task's user.
+        let output = (terms.mode == Mode::Task && deadline == Time::FAR)
+            .then(survival::open_output)
+            .and_then(Result::ok);
         user::switch(&mut command).map_err(unable)?;
         let child = spawn(command.env_remove(cgroups::VARIABLE), terms.mode);
         if let Some(Err(error)) = group.as_deref().map(cgroups::leave) {
@@ -171,6 +185,8 @@ impl Guard {
             terminated: Vec::new(),
             partial: Vec::new(),
             container: Enclosure::of_this_guard(),
+            output,
+            survival: None,
         })
     }
 
@@ -191,22 +207,43 @@ impl Guard {
                 descendants::terminate_groups(&mut self.terminated);
             }
 
-            let stdin = io::stdin();
-            let mut ready = [
-                PollFd::new(&stdin, PollFlags::IN),
-                PollFd::new(&self.signals.pipe, PollFlags::IN),
-                PollFd::new(&self.timer, PollFlags::IN),
-            ];
-            match poll(&mut ready, Some(&Timespec { tv_sec: REAP_SECONDS, tv_nsec: 0 })) {
-                Ok(_) | Err(Errno::INTR) => {}
-                // Without new orders the guard cannot know how long the task may run.
-                Err(_) => return,
-            }
-
-            self.signals.handle();
-            if !ready[0].revents().is_empty() && !self.obey() {
+            // Without new orders the guard cannot know how long the task may run.
+            let Ok(has_input) = self.wait() else { return };
+            let goes_on = match self.survival.as_mut().filter(|it| it.is_orphan()) {
+                Some(orphan) => orphan.await_executor(has_input),
+                None => !has_input || self.obey(),
+            };
+            if !goes_on {
                 return;
             }
+            // This comes last, so that a signal right after the executor's end finds an orphan.
+            self.handle_signals();
+        }
+    }
+
+    /// Waits until there may be work. Returns whether there are orders or, for an orphan, a connection.
+    fn wait(&self) -> Result<bool, Errno> {
+        let stdin = io::stdin();
+        let orphan = self.survival.as_ref().filter(|it| it.is_orphan());
+        let inputs = orphan.map_or_else(|| vec![stdin.as_fd()], |orphan| orphan.descriptors().to_vec());
+
+        let all = inputs.into_iter().chain([self.signals.pipe.as_fd(), self.timer.as_fd()]);
+        let mut ready = Vec::from_iter(all.map(|it| PollFd::from_borrowed_fd(it, PollFlags::IN)));
+        retry_on_intr(|| poll(&mut ready, Some(&Timespec { tv_sec: REAP_SECONDS, tv_nsec: 0 })))?;
+        Ok(!ready[0].revents().is_empty())
+    }
+
+    /// An orphan has no executor that would stop the task after a signal, so it does that itself.
+    fn handle_signals(&mut self) {
+        let is_interrupted = self.signals.handle();
+        let Some(survival) = self.survival.as_mut().filter(|_| is_interrupted) else { return };
+
+        survival.distrust_result();
+        if survival.is_orphan()
+            && let Some(stop_timeout) = survival.stop()
+        {
+            self.set_deadline(clock::time() + stop_timeout);
+            self.terminate();
         }
     }
 
@@ -232,50 +269,6 @@ impl Guard {
         self.is_asked = true;
         self.outlived = Some(now);
         true
-    }
-
-    /// Reads and follows orders. Returns false when everything is to be killed.
-    fn obey(&mut self) -> bool {
-        let mut buffer = [0; 64 * Order::BYTES];
-        match rustix::io::read(io::stdin(), &mut buffer) {
-            Ok(0) => return false,
-            Ok(length) => self.partial.extend_from_slice(&buffer[..length]),
-            Err(Errno::INTR | Errno::AGAIN) => return true,
-            Err(_) => return false,
-        }
-
-        let whole = self.partial.len() / Order::BYTES * Order::BYTES;
-        let orders: Vec<u8> = self.partial.drain(..whole).collect();
-        let (orders, _) = orders.as_chunks::<{ Order::BYTES }>();
-        orders.iter().all(|order| match Order::decode(*order) {
-            Some(Order::Deadline(deadline)) => {
-                self.deadline = deadline;
-                set_timer(&self.timer, deadline).is_ok()
-            }
-            Some(Order::Terminate) => {
-                self.is_asked = true;
-                // From now on the deadline says how long all processes have.
-                self.outlived = None;
-
-                // While the first process is not reaped, its process group id cannot have been reused.
-                if self.status.is_none() {
-                    let _ = kill_process_group(self.first, Signal::TERM);
-                    if self.mode.is_transparent() {
-                        // A read from the terminal may have stopped it.
-                        let _ = kill_process_group(self.first, Signal::CONT);
-                    }
-                    self.terminated.push(self.first);
-                }
-                true
-            }
-            None if let (Some(container), Some(Adoption(first))) =
-                (&self.container, Adoption::decode(*order)) =>
-            {
-                container.adopt(first);
-                true
-            }
-            Some(Order::Kill) | None => false,
-        })
     }
 
     /// Reaps dead children, and notes how the first process ended. Returns whether any child is left.
@@ -340,10 +333,15 @@ pub(super) fn may_kill_others() -> bool {
 
 /// Starts the task's first process, in a process group of its own.
 fn spawn(command: &mut Command, mode: Mode) -> io::Result<Pid> {
+    let stdin = || {
+        descriptors::receive(io::stdin())?
+            .pop()
+            .ok_or_else(|| io::Error::other("its guard was given no stdin"))
+    };
     let output = || io::stderr().as_fd().try_clone_to_owned().map(Stdio::from);
     command
         .process_group(0)
-        .stdin(if mode.is_transparent() { stdin::receive()?.into() } else { Stdio::null() })
+        .stdin(if mode.is_transparent() { stdin()?.into() } else { Stdio::null() })
         .stdout(if mode == Mode::Task { output()? } else { Stdio::inherit() })
         .stderr(output()?);
     Ok(Pid::from_child(&command.spawn()?))

@@ -1,6 +1,7 @@
 //! The messages between an agent and its guards. After a restart in place, a guard is of an older program than its agent: so
 //! none may change.
 
+use super::survival::SurvivalTerms;
 use crate::executor::agent::machine::Order;
 use quorate_core::{limits, types::Time};
 use rustix::process::Pid;
@@ -49,6 +50,41 @@ impl Adoption {
     pub(crate) fn decode(bytes: [u8; Order::BYTES]) -> Option<Self> {
         let [b'A', value @ ..] = bytes else { return None };
         Pid::from_raw(u64::from_le_bytes(value).try_into().ok()?).map(Self)
+    }
+}
+
+/// Tells a guard whether to outlive its executor. It is written among the orders, as one with the length of what follows.
+/// Guards of earlier releases would take it for an order to kill.
+pub(in crate::executor::agent) enum Survive {
+    /// With the deposit for the next executor.
+    Begin(SurvivalTerms, Vec<u8>),
+    /// The task is being stopped by other means than an order.
+    Cancel,
+}
+
+impl Survive {
+    pub(in crate::executor::agent) fn encode(&self) -> Vec<u8> {
+        let payload = match self {
+            Self::Begin(terms, deposit) => {
+                [&serde_json::to_vec(terms).expect("terms are plain data")[..], b"\n", deposit].concat()
+            }
+            Self::Cancel => Vec::new(),
+        };
+        [&b"S"[..], &(payload.len() as u64).to_le_bytes(), &payload].concat()
+    }
+
+    /// How many bytes follow the order, if it is of this kind.
+    pub(super) fn payload_bytes(order: [u8; Order::BYTES]) -> Option<usize> {
+        let [b'S', length @ ..] = order else { return None };
+        u64::from_le_bytes(length).try_into().ok()
+    }
+
+    pub(super) fn decode(payload: &[u8]) -> Option<Self> {
+        if payload.is_empty() {
+            return Some(Self::Cancel);
+        }
+        let (terms, rest) = payload.split_at(payload.iter().position(|byte| *byte == b'\n')?);
+        Some(Self::Begin(serde_json::from_slice(terms).ok()?, rest[1..].to_vec()))
     }
 }
 

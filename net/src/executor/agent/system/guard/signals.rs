@@ -50,18 +50,20 @@ impl Signals {
         Ok(Self { pipe, is_interrupted, starter })
     }
 
-    /// Empties the pipe, and passes an interruption on.
-    pub(super) fn handle(&self) {
+    /// Empties the pipe, and passes an interruption on. Returns whether there was one.
+    pub(super) fn handle(&self) -> bool {
         let mut bytes = [0; 64];
         while rustix::io::read(&self.pipe, &mut bytes).is_ok_and(|count| count == bytes.len()) {}
 
+        let is_interrupted = self.is_interrupted.swap(false, SeqCst);
         // A parent that has died may have left its id to another process.
-        if self.is_interrupted.swap(false, SeqCst)
+        if is_interrupted
             && let Some(starter) = self.starter
             && getppid() == Some(starter)
         {
             _ = kill_process(starter, Signal::TERM);
         }
+        is_interrupted
     }
 }
 

@@ -1,6 +1,6 @@
 //! The guards that one program of an executor lends, and the next takes over.
 
-use super::{Pipes, Processes, RunningGuard, Workplace};
+use super::{Pipes, Processes, RunningGuard, Workplace, survivors::Orphan};
 use crate::{
     executor::agent::{
         logs::name_of,
@@ -14,15 +14,23 @@ use crate::{
     },
     shared::rt::lock,
 };
+use quorate_core::agent::Survivor;
 use rustix::{
     io::retry_on_intr,
     process::{Pid, WaitOptions, getpid, waitpid},
 };
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeMap, ffi::OsString, io, os::fd::AsFd as _, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    ffi::OsString,
+    io,
+    os::fd::{AsFd as _, OwnedFd},
+    sync::Arc,
+};
 
+/// What the executor's next program has to know of a guard. That program may be of another release.
 #[derive(Serialize, Deserialize)]
-struct Description {
+pub(super) struct Description {
     attempt: String,
     guard: i32,
     process: i32,
@@ -30,7 +38,30 @@ struct Description {
     secrets: Vec<(String, OsString)>,
     /// The ids of its user and its group.
     account: Option<[u32; 2]>,
-    container: Option<LentContainer>,
+    pub(super) container: Option<LentContainer>,
+    /// The registration to which the attempt was given.
+    #[serde(default)]
+    executor: u64,
+    /// Whether the guard outlives its executor.
+    #[serde(default)]
+    survives: bool,
+}
+
+impl Description {
+    /// `None`: the guard has not reported its start.
+    pub(super) fn of(guard: &RunningGuard, workplace: &Workplace, survives: bool) -> Option<Self> {
+        Some(Self {
+            attempt: name_of(&workplace.attempt.id),
+            guard: guard.id.as_raw_pid(),
+            process: guard.process?,
+            directory: workplace.directory.clone().into(),
+            secrets: workplace.secrets.clone(),
+            account: workplace.user.as_ref().map(|user| [user.account.user, user.account.group]),
+            container: workplace.container.as_ref().and_then(|container| container.lend()),
+            executor: workplace.attempt.executor.0,
+            survives,
+        })
+    }
 }
 
 /// What the last program has handed over, until it is taken.
@@ -38,23 +69,17 @@ struct Description {
 pub(in crate::executor::agent) struct Adopted {
     pub(super) agent: Option<Vec<u8>>,
     guards: BTreeMap<String, (Description, Pipes, Option<TaskUser>)>,
+    /// The registration that the surviving attempts belong to.
+    pub(super) executor: u64,
 }
 
 pub(super) fn lend(guard: &mut RunningGuard, workplace: &Workplace) -> Option<Loan> {
+    let description = Description::of(guard, workplace, guard.survives)?;
     let reports = guard.reports.get_ref();
     if !reports.buffer().is_empty() || guard.container_start.is_some() {
         return None;
     }
 
-    let description = Description {
-        attempt: name_of(&workplace.attempt.id),
-        guard: guard.id.as_raw_pid(),
-        process: guard.process?,
-        directory: workplace.directory.clone().into(),
-        secrets: workplace.secrets.clone(),
-        account: workplace.user.as_ref().map(|user| [user.account.user, user.account.group]),
-        container: workplace.container.as_ref().and_then(|container| container.lend()),
-    };
     let [orders, reports, printed] = [guard.orders.as_fd(), reports.get_ref().as_fd(), guard.printed.as_fd()]
         .map(|pipe| pipe.try_clone_to_owned().ok());
     Some(Loan { description: serde_json::to_value(description).ok()?, pipes: [orders?, reports?, printed?] })
@@ -68,21 +93,42 @@ impl Adopted {
         users: Option<&Arc<UserPool>>,
     ) -> io::Result<Self> {
         let mut children = Tree::read().children.remove(&getpid().as_raw_pid()).unwrap_or_default();
-        let mut guards = BTreeMap::new();
+        let mut adopted = Self { agent: Some(agent), ..Self::default() };
 
         for Loan { description, pipes } in loans {
             let description: Description = serde_json::from_value(description)?;
-            let user = users.zip(description.account).map(|(users, account)| users.take_again(account));
-
             children.retain(|child| *child != description.guard);
-            guards.insert(description.attempt.clone(), (description, Pipes::new(pipes)?, user));
+            adopted.add(description, pipes, users)?;
         }
 
         // The others were health checks and calls of an engine.
         for child in children.into_iter().filter_map(Pid::from_raw) {
             std::thread::Builder::new().spawn(move || wait(child))?;
         }
-        Ok(Self { agent: Some(agent), guards })
+        Ok(adopted)
+    }
+
+    /// Takes the guards that have survived the executor's last process, and returns their attempts. This must come before the
+    /// program gives out the id of a user.
+    pub(in crate::executor::agent) fn add_orphans(
+        &mut self,
+        orphans: Vec<Orphan>,
+        users: Option<&Arc<UserPool>>,
+    ) -> io::Result<Vec<Survivor>> {
+        let adopt = |it: Orphan| self.add(it.description, it.pipes, users).map(|()| it.survivor);
+        orphans.into_iter().map(adopt).collect()
+    }
+
+    fn add(
+        &mut self,
+        guard: Description,
+        pipes: [OwnedFd; 3],
+        users: Option<&Arc<UserPool>>,
+    ) -> io::Result<()> {
+        let user = users.zip(guard.account).map(|(users, account)| users.take_again(account));
+        self.executor = guard.executor;
+        self.guards.insert(guard.attempt.clone(), (guard, Pipes::new(pipes)?, user));
+        Ok(())
     }
 
     /// The names of the containers that run on.
@@ -106,13 +152,13 @@ impl Processes {
         attempt: &TaskAttempt,
         output: Output,
     ) -> Option<(RunningGuard, Workplace)> {
-        let (Description { guard, process, directory, secrets, container, .. }, pipes, user) =
+        let (Description { guard, process, directory, secrets, container, survives, .. }, pipes, user) =
             lock(&self.adopted).guards.remove(&name_of(&attempt.id))?;
         let mut workplace = Workplace {
             directory: directory.into(),
             secrets,
             user,
-            ..Workplace::new(self.own_host.tell(attempt))
+            ..Workplace::new(self.complete(attempt))
         };
 
         if let Some(lent) = container {
@@ -123,7 +169,10 @@ impl Processes {
             workplace.group = Group::create(below, &attempt.id, &attempt.definition.resources).ok().flatten();
         }
 
-        let guard = self.connect(Pid::from_raw(guard)?, pipes, &workplace, output);
+        let mut guard = self.connect(Pid::from_raw(guard)?, pipes, &workplace, output);
+        if survives {
+            self.note_survival(&mut guard, &workplace);
+        }
         Some((RunningGuard { process: Some(process), ..guard }, workplace))
     }
 }

@@ -325,20 +325,22 @@ struct Masters {
 
 impl MasterLink for Masters {
     async fn request(&self, request: pb::ClientRequest, timeout: Duration) -> Option<pb::ClientReply> {
-        let reply = self.client.request(request, timeout).await;
-        if let Some(pb::ClientReply { body: Some(pb::client_reply::Body::RegisterExecutor(_)), .. }) = &reply
-        {
-            service_manager::ready();
-        }
-        reply
+        self.client.request(request, timeout).await.inspect(announce_registration)
     }
 
     async fn request_added(&self, request: v2::Request, timeout: Duration) -> Option<v2::Reply> {
-        self.client.request_with_tail(request.into(), timeout).await
+        let reply = self.client.request_with_tail(request.into(), timeout).await;
+        reply.inspect(|reply| reply.released.iter().for_each(announce_registration))
     }
 
     fn names(&self) -> String {
         self.endpoints.clone()
+    }
+}
+
+fn announce_registration(reply: &pb::ClientReply) {
+    if matches!(reply.body, Some(pb::client_reply::Body::RegisterExecutor(_))) {
+        service_manager::ready();
     }
 }
 

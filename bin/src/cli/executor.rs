@@ -105,7 +105,7 @@ impl ExecutorCommand {
                 let executor = id_of(&cluster, &executor, shared.output).await?;
                 let request = pb::GetExecutorRequest { executor };
                 let (status, tail) = cluster::call_with_tail(&cluster, request).await?;
-                show(&status, tail.measured.as_ref(), shared.output)?;
+                show(&status, &tail, shared.output)?;
                 let reasons = drain_blockers(&cluster, &status, shared.output).await;
                 reasons.iter().try_for_each(|reason| output::line(reason))
             }
@@ -326,13 +326,12 @@ async fn list(cluster: &Client, format: Format) -> Result<(), Failure> {
     table.print()
 }
 
-fn show(
-    status: &pb::ExecutorStatus,
-    measured: Option<&v2::Measurement>,
-    format: Format,
-) -> Result<(), Failure> {
+fn show(status: &pb::ExecutorStatus, tail: &v2::ReplyTail, format: Format) -> Result<(), Failure> {
+    let measured = tail.measured.as_ref();
+    let version = tail.identity.as_ref().map(|identity| &identity.version);
     if format == Format::Json {
         let mut value = records::executor(status);
+        value["version"] = json!(version);
         if let Some(measured) = measured {
             value["used"] = services::usage_json(measured.used);
             value["asked"] = services::usage_json(measured.asked);
@@ -346,6 +345,10 @@ fn show(
         "executor {} ({}) at {}: {} of {} slots used",
         executor.id, executor.name, executor.address, status.slots_used, executor.slots
     ))?;
+
+    if let Some(version) = version {
+        output::line(&output::harmless(&format!("it runs quorate {version}")))?;
+    }
 
     let amounts: Vec<_> = offer::amounts(&executor)
         .map(|(name, amount)| format!("{} {name}", offer::shown(name, amount)))

@@ -11,7 +11,7 @@ pub(super) const HEADINGS: [(&str, &[&str]); 10] = [
     ("Everyday commands", &["status", "doctor", "job", "kv", "executor"]),
     ("Demos and testing", &["demo", "dev", "simulate", "bench"]),
     ("Servers", &["server", "agent", "etcd"]),
-    ("Job administration", &["project", "job-type"]),
+    ("Job administration", &["project", "job-type", "volume"]),
     ("Coordination", &["lock", "lease", "elect", "election", "config"]),
     ("Cluster operations", &["member", "snapshot", "level", "alarm", "import", "recover", "wal"]),
     ("Security", &["certs", "user", "role", "auth", "limit"]),

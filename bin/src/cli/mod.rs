@@ -57,6 +57,7 @@ mod temporary;
 mod tenant;
 mod tso;
 mod user;
+mod volume;
 mod wal;
 
 use crate::{
@@ -236,6 +237,9 @@ enum Command {
     /// List, inspect, drain and remove executors
     #[command(subcommand)]
     Executor(executor::ExecutorCommand),
+    /// List and delete volumes, the directories that tasks keep across restarts and updates
+    #[command(subcommand)]
+    Volume(volume::VolumeCommand),
     /// Manage the databases and files that migrations copy from
     #[command(subcommand)]
     Source(migration::SourceCommand),
@@ -433,6 +437,7 @@ fn dispatch(command: Command, shared: &Shared) -> Result<(), Failure> {
         Command::Tick(command) => block(shared.closing(command.run(shared)), false),
         Command::JobType(command) => block(shared.closing(command.run(shared)), false),
         Command::Project(command) => block(shared.closing(command.run(shared)), false),
+        Command::Volume(command) => block(shared.closing(command.run(shared)), false),
         Command::Tenant(command) => block(shared.closing(command.run(shared)), false),
         Command::Config(command) => block(shared.closing(command.run(shared)), false),
         Command::Tso(command) => block(shared.closing(command.run(shared)), false),

@@ -35,6 +35,7 @@ NOT_RANDOM = {
 NEVER_DONE = {
     "jobs/logs": "it needs an agent; an example of docs/reference/http.md calls it",
     "job-control/read-output": "it needs an agent; the stage jobs reads output",
+    "/v2/volumes/delete": "it needs an agent; the stage jobs deletes volumes",
     "/v2/sources/skip": "it needs a worker that has paused; the stage sources skips",
     "/v2/logins/log-out": "it needs a token; the stage dashboard logs out",
 }
@@ -159,6 +160,7 @@ def jobs(api: Api) -> None:
     api.call("/v2/jobs/list")
     api.call("/v2/jobs/get-version", id="nightly", version=1)
     api.call("/v2/fleet/list")
+    api.call("/v2/volumes/list")
     api.call("/v2/fleet/get", executor=executor)
     api.call("fleet/remove", executor=executor)
     api.call("fleet/deregister", executor=executor, incarnation="1")

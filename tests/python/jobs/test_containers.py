@@ -458,3 +458,32 @@ def test_dev_offers_containers(bare, engine):
     (endpoints,) = re.findall(r"QUORATE_ENDPOINTS=(\S+)", dev.says("Ctrl-C"))
     bare.words = (PROGRAM, "--endpoints", endpoints)
     bare.apply(id="hello", image=engine.image, command="true")
+
+
+@pytest.mark.parametrize("how", [signal.SIGKILL, signal.SIGUSR1])
+def test_a_container_with_disconnect_survives_the_end_of_its_executor(fleet, engine, how):
+    check = {"command": "cat /quorate/word >/proc/1/fd/1", "timeout": "20s"}
+    job = {"files": [{"path": "word", "content": "checked"}], "disconnect": {"replace_after": "1h"}}
+    start_sleepers(fleet, engine, type="service", health=check, **job)
+    before = processes(*SLEEPER)
+
+    fleet.executor.process.send_signal(how)
+    fleet.executor.process.wait()
+    start_executor(fleet, engine)
+    fleet.until("job logs sleepers", fleet("job logs sleepers") + "checked")
+    assert processes(*SLEEPER) == before
+
+    fleet("job cancel sleepers --watch")
+    assert not processes(*SLEEPER)
+
+
+def test_a_container_keeps_its_volumes(fleet, engine):
+    command = "echo row >>/var/db/rows; cat $VOLUME_DATA/rows; mkdir -p -m 700 $VOLUME_DATA/own; touch /var/db/own/file"
+    for rows in (1, 2):
+        fleet.apply(id="db", image=engine.image, command=command, volumes={"data": "/var/db"}, retry=ONCE)
+        assert fleet("job logs db") == "row\n" * rows
+        fleet("job delete db")
+
+    assert os.stat("a/volumes/db/0").st_mode & 0o077 == 0
+    fleet("volume delete db/0/data")
+    assert not os.listdir("a/volumes")

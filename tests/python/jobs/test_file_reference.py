@@ -30,6 +30,8 @@ CONTEXTS: dict[str, Job] = {
     r"secrets\[]\.file": BATCH | {"secrets": [{"variable": "A"}]},
     r"secrets": SERVICE | {"secrets": [{"variable": "A", "key": "a"}]},
     r"publish": SERVICE | {"publish": [{"key": "a/{task}"}]},
+    r"readiness": SERVICE | {"readiness": {}},
+    r"abandon_volumes_after": SERVICE | {"volumes": ["data"]},
     r"health|update|disconnect|stop_delay": SERVICE | {"health": {}},
     r"schedule": BATCH | {"schedule": {"cron": "@hourly"}},
     r"steps": {"steps": [BATCH | {"name": "a"}, BATCH | {"name": "export"}]},

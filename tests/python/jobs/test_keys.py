@@ -62,12 +62,17 @@ def test_each_key_has_a_test() -> None:
 
     # test_tasks.py and test_services.py have secrets and the inherited environment, test_engine.py the config of
     # a job type, test_containers.py the keys of an image, and test_staying_up.py what keeps a service up.
+    # test_failover.py has readiness and interruptions, and test_volumes.py has volumes.
     elsewhere = {
         "image",
         "entrypoint",
         "pull",
         "shared_memory",
         "disconnect",
+        "readiness",
+        "on_interruption",
+        "volumes",
+        "abandon_volumes_after",
         "update.order",
         "inherit_environment",
         "config",

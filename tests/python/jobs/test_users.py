@@ -103,3 +103,41 @@ def test_settings_that_would_not_keep_tasks_apart_are_refused(tmp_path):
     ]:
         done = run(*prefix, PROGRAM, "agent", "--check", "--data-dir", tmp_path, *flags, check=False)
         assert done.returncode == 2 and said in done.stderr, done
+
+
+def test_a_volume_and_its_user_stay_with_one_task(fleet):
+    once = {"retry": {"max_failures": 1}}
+    db = {"id": "db", "volumes": ["data"], "command": "cd $VOLUME_DATA; id -u | tee -a users; cat users; pwd", **once}
+    fleet.apply(**db)
+    user, _, volume = fleet("job logs db").split()
+    fleet("job delete db")
+
+    # The executor forgets who has which id, except from the owners of the volumes.
+    fleet.executor.process.terminate()
+    fleet.executor.process.wait()
+    fleet.start(*fleet.executor.process.args).says("registered")
+
+    tries = f"ls {volume} || cat {volume}/users || mv $VOLUME_DATA $VOLUME_DATA.old"
+    fleet.apply(id="other", volumes=["data"], command=f"id -u; ! ({tries})", **once)
+    assert fleet("job logs other").split()[0] != user
+    fleet.apply(**db)
+    assert fleet("job logs db").split() == [user, user, user, volume]
+
+    fleet("job delete db")
+    fleet.apply(**db, project="payroll")
+    assert fleet("job logs db").split() == ["70100", user, user, "70100", volume]
+    fleet("volume delete db/0/data")
+    assert not os.path.exists(volume)
+
+
+def test_a_task_of_another_user_survives_its_executor(fleet):
+    command = f"id -u; until [ -e {fleet.place}/go ]; do sleep 0.05; done; echo mine >file; cat file >/dev/stderr"
+    fleet.apply("", id="free", command=command, disconnect={"replace_after": "1h"}, retry={"max_failures": 1})
+    fleet.until("job show free", " online ")
+    said = fleet.until("job logs free", "\n")
+
+    fleet.executor.kill()
+    fleet.start(*fleet.executor.process.args).says("registered")
+    (fleet.place / "go").touch()
+    fleet("job watch free")
+    assert fleet("job logs free") == f"{said}mine\n"

@@ -102,7 +102,7 @@ fn similar_letters_alone_suggest_nothing() {
         ("get a", "etcd"),
         ("kv set a b", "get"),
         ("user create ann", "grant"),
-        ("volume", "tip: a similar"),
+        ("column", "tip: a similar"),
         ("job list --selector a=b", "tip: a similar"),
         ("job check -deep web.toml", "--watch"),
         ("job list -short", "--endpoints"),

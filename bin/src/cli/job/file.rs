@@ -182,6 +182,10 @@ fn definition(job: &Keys<'_>, path: &Path) -> JobDefinition {
         first_port: job.get("first_port").count(PORTS),
         publish: tables(&job.get("publish"), publish_rule),
         health: job.get("health").table(health),
+        readiness: job.get("readiness").table(check).map(Box::new),
+        volumes: volumes(&job.get("volumes")),
+        abandon_volumes_after_ms: job.get("abandon_volumes_after").milliseconds(),
+        fail_if_interrupted: job.get("on_interruption").parsed(|text| one_of(text, "rule", &INTERRUPTIONS)),
         retry: job.get("retry").table(retry),
         update: job.get("update").table(update),
         disconnect: job.get("disconnect").table(disconnect),
@@ -289,6 +293,27 @@ fn variable(name: &str, value: &Field<'_>) -> pb::Pair {
     pb::Pair { name: name.to_owned(), value: value.text() }
 }
 
+const INTERRUPTIONS: [(&str, bool); 2] = [("rerun", false), ("fail", true)];
+
+/// Reads volumes: a list of names, or a table of their paths in a container.
+fn volumes(field: &Field<'_>) -> Vec<v2::VolumeMount> {
+    if field.is_list() || field.is_text() {
+        return field.list(|item| message!(v2::VolumeMount { name: item.parsed(volume_name) }));
+    }
+    field.entries(|name, path| message!(v2::VolumeMount { name: name.to_owned(), path: path.text() }))
+}
+
+fn volume_name(text: &str) -> Result<String, String> {
+    if text.contains([':', '/']) {
+        return Err(
+            "a list has names, and the executor chooses their directories; to set a path in a container, \
+                    write volumes = { data = \"/var/lib/data\" }"
+                .to_owned(),
+        );
+    }
+    Ok(text.to_owned())
+}
+
 /// Reads named ports: a table of numbers, or a list of names for which the cluster chooses them.
 fn ports(field: &Field<'_>) -> Vec<v2::Port> {
     if field.is_list() || field.is_text() {
@@ -352,6 +377,13 @@ fn secret(keys: &Keys<'_>) -> v2::Secret {
 }
 
 fn health(keys: &Keys<'_>) -> v2::HealthCheck {
+    let mut health = check(keys);
+    health.start_within_ms = keys.get("start_within").milliseconds();
+    health
+}
+
+/// Reads the keys that health checks and readiness checks share.
+fn check(keys: &Keys<'_>) -> v2::HealthCheck {
     let (port, port_name) = keys.get("port").parsed(|text| {
         if text.starts_with(char::is_alphabetic) {
             return Ok((0, text.to_owned()));
@@ -366,7 +398,6 @@ fn health(keys: &Keys<'_>) -> v2::HealthCheck {
         port_name: port_name,
         interval_ms: keys.get("interval").milliseconds(),
         timeout_ms: keys.get("timeout").milliseconds(),
-        start_within_ms: keys.get("start_within").milliseconds(),
         failures: keys.get("failures").count(1_000),
     })
 }

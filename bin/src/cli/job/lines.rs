@@ -190,6 +190,16 @@ impl Lines {
             ])
         };
         self.add("secrets", list(&job.secrets, secret));
+
+        if job.volumes.iter().all(|it| it.path.is_empty()) {
+            self.add("volumes", list(&job.volumes, |it| text(&it.name)));
+        } else {
+            self.add(
+                "volumes",
+                Table::from_iter(job.volumes.iter().map(|it| (it.name.clone(), text(&it.path)))),
+            );
+        }
+        self.add("abandon_volumes_after", time(job.abandon_volumes_after_ms));
     }
 
     fn placement(&mut self, job: &JobDefinition) {
@@ -234,6 +244,15 @@ impl Lines {
             self.add_unless_default("health.start_within", time(health.start_within_ms));
             self.add_unless_default("health.failures", health.failures);
         }
+        if let Some(readiness) = &job.readiness {
+            self.add("readiness.http", text(&readiness.http));
+            self.add("readiness.command", texts(&readiness.argv));
+            self.add("readiness.port", readiness.port);
+            self.add("readiness.port", text(&readiness.port_name));
+            self.add_unless_default("readiness.interval", time(readiness.interval_ms));
+            self.add_unless_default("readiness.timeout", time(readiness.timeout_ms));
+            self.add_unless_default("readiness.failures", readiness.failures);
+        }
     }
 
     fn changes(&mut self, job: &JobDefinition) {
@@ -272,6 +291,9 @@ impl Lines {
         self.add("task_time_limit", time(job.task_time_limit_ms));
         if let Some(policy) = job.disconnect {
             self.add("disconnect.replace_after", time(policy.replace_after_ms));
+        }
+        if job.fail_if_interrupted {
+            self.add("on_interruption", "fail");
         }
         self.add("stop_delay", time(job.stop_delay_ms));
         self.add_unless_default("stop_timeout", time(job.stop_timeout_ms));

@@ -7,11 +7,13 @@ import { code, number, word } from "./dom.js";
 
 /**
  * @typedef {{label: string, comparison: string, values: string[]}} Selector
+ * @typedef {{http: string, argv: string[]}} Check
  * @typedef {{type: string, argv: string[], container?: {image: string}, tasks?: number, working_directory: string,
  *   secrets: {key: string}[], slots_per_task: number, resources: Amount[], project: string,
  *   placement?: {required: Selector[], preferred: Selector[]}, ports: {name: string}[], first_port: number, publish: {key: string}[],
  *   time_limit_ms: string, task_time_limit_ms: string, after: string[], schedule?: {cron: string, time_zone: string},
- *   engine?: {type: string}, update?: {start_first: boolean}, disconnect?: {replace_after_ms: string}}} Definition
+ *   engine?: {type: string}, update?: {start_first: boolean}, disconnect?: {replace_after_ms: string},
+ *   fail_if_interrupted: boolean, readiness?: Check, volumes: {name: string}[], abandon_volumes_after_ms: string}} Definition
  */
 
 /** The type as a job's file names it. @param {Definition} definition */
@@ -20,7 +22,7 @@ export const typeOf = (definition) => definition.engine?.type ?? word(definition
 /** Whether its tasks are started again whenever they end. @param {Definition} definition */
 export const isService = ({ type }) => type === "JOB_TYPE_SERVICE" || type === "JOB_TYPE_SYSTEM";
 
-/** As a shell would take it. @param {Definition} definition */
+/** As a shell would take it. @param {{argv: string[]}} program */
 const command = ({ argv }) => argv.map((text) => (/^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`)).join(" ");
 
 /** The image, if there is one, and the command. @param {Definition} definition */
@@ -58,6 +60,10 @@ export const options = (definition) => ({
   Preferences: conditions(definition.placement?.preferred),
   "Update order": definition.update?.start_first && "start first",
   "Replace after disconnect": definition.disconnect && exactly(definition.disconnect.replace_after_ms),
+  "On interruption": definition.fail_if_interrupted && "fail",
+  "Readiness check": definition.readiness && code(command(definition.readiness) || definition.readiness.http || "TCP"),
+  Volumes: definition.volumes.map(({ name }) => name).join(", "),
+  "Abandon volumes after": exactly(definition.abandon_volumes_after_ms),
   "Time limit": exactly(definition.time_limit_ms),
   "Task time limit": exactly(definition.task_time_limit_ms),
   Schedule: definition.schedule && code(`${definition.schedule.cron} ${definition.schedule.time_zone}`),

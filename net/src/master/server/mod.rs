@@ -539,6 +539,7 @@ fn services(api: Api) -> Routes {
         )
         .add_service(v2::participants_server::ParticipantsServer::new(api.clone()))
         .add_service(v2::query_nodes_server::QueryNodesServer::new(api.clone()))
+        .add_service(v2::volumes_server::VolumesServer::new(api.clone()))
         .add_service(v2::backups_server::BackupsServer::new(api.clone()))
         .add_service(v2::simulations_server::SimulationsServer::new(api.clone()))
         .add_service(v2::routes_server::RoutesServer::new(api.clone()))

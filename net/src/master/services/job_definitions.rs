@@ -1,11 +1,11 @@
-//! The services `quorate.v2.Jobs`, in which a job has only ordinary fields, and `Fleet`.
+//! The services `quorate.v2.Jobs`, in which a job has only ordinary fields, `Fleet` and `Volumes`.
 //! Each reply is one of `quorate.v1` joined with its tail.
 
 use super::{Api, unary};
 use crate::master::messages::Asked;
 use quorate_proto::{
     v1 as pb,
-    v2::{self, fleet_server::Fleet, jobs_server::Jobs},
+    v2::{self, fleet_server::Fleet, jobs_server::Jobs, volumes_server::Volumes},
 };
 use tonic::{Request, Response, Status};
 
@@ -34,6 +34,7 @@ impl Fleet for Api {
             let mut reply = v2::ExecutorStatus::default();
             reply.status = Some(status);
             reply.measured = tail.measured;
+            reply.version = tail.identity.map(|identity| identity.version).unwrap_or_default();
             reply
         }))
     }
@@ -79,4 +80,10 @@ impl Jobs for Api {
         let answer = self.answer_with_tail::<pb::ApplyJobRequest>(request.map(Asked::v2)).await?;
         Ok(answer.map(|(change, _)| change.into()))
     }
+}
+
+#[tonic::async_trait]
+impl Volumes for Api {
+    unary!(v2 list, v2::ListVolumesRequest);
+    unary!(v2 delete, v2::DeleteVolumeRequest);
 }

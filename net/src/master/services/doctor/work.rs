@@ -133,11 +133,25 @@ fn executors(findings: &mut Findings, state: &State) {
     }
 
     for copy @ pb::Executor { id, name, .. } in state.executors() {
-        if let Some(original) =
-            state.original_of(copy).filter(|original| has_outlasted(state, original, copy))
-        {
-            findings.warning("executor-copy", format!("executor {id} ({name}) has a copy of the data directory of executor {} ({})", original.id, original.name), &format!("stop executor {id}, empty its data directory, and restart it; exclude the data directory from machine images"));
+        let Some(original) = state.original_of(copy) else { continue };
+        let has_new_id = copy.directory != original.directory;
+        if !has_new_id && !has_outlasted(state, original, copy) {
+            continue;
         }
+
+        let fix = if has_new_id {
+            format!("executor {id} has given its copy a new ID, and this warning ends when it restarts")
+        } else {
+            format!("stop executor {id}, empty its data directory, and restart it")
+        };
+        findings.warning(
+            "executor-copy",
+            format!(
+                "executor {id} ({name}) has a copy of the data directory of executor {} ({})",
+                original.id, original.name
+            ),
+            &format!("{fix}; exclude the data directory from machine images"),
+        );
     }
 
     for pb::Executor { id, name, unable, unable_message, .. } in

@@ -23,6 +23,8 @@ const WALL_MS: u64 = 1_894_006_830_000;
 pub struct Setup {
     /// The work of a real cluster. All else is added to it.
     pub(crate) origin: Option<State>,
+    /// The feature level of a real cluster. The simulated master raises it, unless an operator holds it.
+    pub origin_level: Option<u32>,
     /// The wall clock, in Unix milliseconds.
     pub wall_ms: u64,
     /// The fleet.
@@ -53,6 +55,7 @@ impl Default for Setup {
     fn default() -> Self {
         Self {
             origin: None,
+            origin_level: None,
             wall_ms: WALL_MS,
             machines: Vec::new(),
             projects: Vec::new(),
@@ -75,11 +78,8 @@ impl Setup {
     /// # Errors
     /// A record is not understood.
     pub fn of_backup(state: &State, wall_ms: Option<u64>) -> Result<Self, String> {
-        let origin = State::of_records(state.feature_level(), state.index(), state.time(), state.records(""));
-        Ok(Self::of_origin(
-            origin.map_err(|error| error.to_string())?,
-            wall_ms.or_else(|| last_change_ms(state)).unwrap_or(WALL_MS),
-        ))
+        let origin = origin_state(state.feature_level(), state.index(), state.time(), state.records(""))?;
+        Ok(Self::of_origin(origin, wall_ms.or_else(|| last_change_ms(state)).unwrap_or(WALL_MS)))
     }
 
     /// Begins with the records of a running cluster, without the `/_frame/` of their keys. `index` is that of a master's log.
@@ -93,13 +93,13 @@ impl Setup {
         records: &[(&[u8], &[u8])],
     ) -> Result<Self, String> {
         // That master may be behind the records, and new epochs must be above all of theirs.
-        let origin = State::of_records(
+        let origin = origin_state(
             level,
             Index(index.saturating_add(INHERITED_INDEXES)),
             cluster_time(records, wall_ms),
             records.iter().copied(),
-        );
-        Ok(Self::of_origin(origin.map_err(|error| error.to_string())?, wall_ms))
+        )?;
+        Ok(Self::of_origin(origin, wall_ms))
     }
 
     fn of_origin(origin: State, wall_ms: u64) -> Self {
@@ -110,7 +110,13 @@ impl Setup {
             lease.grace = Duration::from_millis(given.grace_ms);
         }
 
-        Self { origin: Some(origin), wall_ms, lease, ..Self::default() }
+        Self {
+            origin_level: Some(origin.feature_level()),
+            origin: Some(origin),
+            wall_ms,
+            lease,
+            ..Self::default()
+        }
     }
 
     /// The times of a job, or of the nearest job whose id and a dot begin its id.
@@ -118,6 +124,30 @@ impl Setup {
     pub fn times_of(&self, job: &str) -> Times {
         *family(job).find_map(|id| self.job_times.get(id)).unwrap_or(&self.times)
     }
+}
+
+/// The state with the work of a real cluster.
+fn origin_state<'a>(
+    level: u32,
+    index: Index,
+    time: ClusterTime,
+    records: impl Iterator<Item = (&'a [u8], &'a [u8])>,
+) -> Result<State, String> {
+    let edited = Vec::from_iter(records.map(|(key, value)| (key, value, with_simulated_clock(key, value))));
+    let records = edited.iter().map(|(key, value, edited)| (*key, edited.as_deref().unwrap_or(value)));
+    State::of_records(level, index, time, records).map_err(|error| error.to_string())
+}
+
+/// The masters let a restarted executor keep its tasks only if its boot clock has advanced, but simulated clocks begin at
+/// zero. Returns the new value of a record that has a time of that clock.
+fn with_simulated_clock(key: &[u8], value: &[u8]) -> Option<Vec<u8>> {
+    if !key.starts_with(b"executor-identities/") {
+        return None;
+    }
+
+    let mut identity = v2::ExecutorIdentity::decode(value).ok()?;
+    identity.requested_ns = identity.requested_ns.min(1);
+    Some(identity.encode_to_vec())
 }
 
 /// The id of a job, and then those of the jobs whose run or step it may be.

@@ -43,6 +43,10 @@ pub enum Action {
     Run,
     /// Machines run on, but reach neither the masters nor their clients.
     Isolate,
+    /// The executors of machines are killed. The machines run on, and so do the tasks with `disconnect`.
+    CrashExecutor,
+    /// The executors of machines shut down for a restart, and start again.
+    RestartExecutor,
 }
 
 /// One thing that happens.
@@ -86,12 +90,23 @@ impl Event {
             Action::Apply => format!("{subject} is applied"),
             Action::ApplyFailing => format!("{subject} is applied, and its tasks will fail"),
             Action::Run => format!("{subject} is run"),
+            Action::CrashExecutor => format!("{} killed", self.executors()),
+            Action::RestartExecutor => format!("{} restarted", self.executors()),
+        }
+    }
+
+    /// The executors of its machines, with their verb.
+    fn executors(&self) -> String {
+        match self.machines.len() {
+            1 => format!("the executor of {} is", self.subject),
+            count => format!("the executors of {count} machines ({}) are", self.subject),
         }
     }
 
     /// A sentence for the moment when it is undone.
     pub(crate) fn ending(&self) -> String {
         match self.machines.len() {
+            _ if self.action == Action::CrashExecutor => format!("{} back", self.executors()),
             0 => "the masters are back".to_owned(),
             1 => format!("{} is back", self.subject),
             count => format!("{count} machines ({}) are back", self.subject),

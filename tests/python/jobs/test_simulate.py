@@ -223,7 +223,7 @@ def test_the_page_plots_each_service_and_keeps_text_as_text():
             "line 2: events[0].lose: `zone=c` means no machine: the values of zone are a, b",
         ),
         ("--story", "events:\n- {lose: a, drain: b}", "line 2: events[0]: it must have exactly one of"),
-        ("--story", "events:\n- {apply: next, for: 1s}", "line 2: events[0].for: only lose, cut, isolate and drain"),
+        ("--story", "events:\n- {apply: next, for: 1s}", "line 2: events[0].for: only lose, cut, isolate, drain"),
         ("--story", "events:\n- add: a-1", "line 2: a-1 runs already"),
         ("--story", "events:\n- apply_failing: jobs/web.toml", "line 2: jobs/web.toml starts no new version"),
         ("--story", "duration: 1s\nevents:\n- {at: 2s, lose: a}", "line 3: at is 2s: the story ends at 1s"),

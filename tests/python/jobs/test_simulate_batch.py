@@ -97,10 +97,14 @@ def test_a_job_that_does_not_finish_says_why():
     has(batch(simulate(*inputs(JOB, time=None)))["nightly"]["reason"], "no stated time")
 
 
-def test_work_is_lost_if_its_success_never_reaches_the_masters():
-    job = batch(simulate(*inputs(JOB, {"at": "58s", "cut": "a", "for": "20s"}, expect="* finishes")))["nightly"]
+def test_finished_work_is_lost_only_if_its_task_has_started_elsewhere():
+    story = inputs(JOB, {"at": "58s", "cut": "a", "for": "20s"}, expect="* finishes")
+    job = batch(simulate(*story))["nightly"]
+    assert (job["result"], job["lost_attempts"], job["lost_work_ms"]) == ("finished", 0, 0)
 
-    assert (job["result"], job["lost_attempts"], job["lost_work_ms"]) == ("finished", 3, 180_000)
+    file("fleet.json", {"machines": [{"name": name, "slots": 5} for name in "ab"], "times": {"run": "60s"}})
+    job = batch(simulate(*story))["nightly"]
+    assert (job["result"], job["lost_attempts"], job["lost_work_ms"]) == ("finished", 2, 120_000)
 
 
 def test_steps_are_named_and_judged():

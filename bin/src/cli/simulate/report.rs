@@ -197,6 +197,15 @@ impl<'a> Report<'a> {
                 .failing_services()
                 .map(|job| format!("The tasks of {job} fail in the cluster, and go on failing.")),
         );
+        let level = self.cluster.state().feature_level();
+        if let Some(real) = setup.origin_level.filter(|real| *real < level) {
+            all.push(format!(
+                "The cluster is at feature level {real}, but is simulated as if it were upgraded to level {level}."
+            ));
+        }
+        if self.cluster.state().volumes().next().is_some() {
+            all.push("A lost machine keeps its disk, so its volumes are intact when it is back.".to_owned());
+        }
         if !self.outcome.gauges.is_empty() {
             all.push(
                 "Clients reach every machine that is neither lost nor isolated, and follow service discovery at once."

@@ -17,12 +17,12 @@ use crate::{
     output::{self, harmless},
 };
 use quorate_proto::{message, v2::JobType};
-use quorate_scenario::{Action, Cluster, Event, Expectation, Search, Story};
+use quorate_scenario::{Action, Cluster, Event, Expectation, Machine, Search, Story};
 use serde_json::{Map, Value, json};
 use std::{collections::BTreeSet, path::Path, time::Duration};
 
-/// The keys of the events. Their flags have `-` for `_`.
-const ACTIONS: [(&str, Action); 9] = [
+/// The keys of the events. Those that have flags have `-` for `_` there.
+const ACTIONS: [(&str, Action); 11] = [
     ("lose", Action::Lose),
     ("cut", Action::Cut),
     ("isolate", Action::Isolate),
@@ -32,7 +32,18 @@ const ACTIONS: [(&str, Action); 9] = [
     ("apply", Action::Apply),
     ("apply_failing", Action::ApplyFailing),
     ("run", Action::Run),
+    ("crash_executor", Action::CrashExecutor),
+    ("restart_executor", Action::RestartExecutor),
 ];
+
+const fn is_about_executors(action: Action) -> bool {
+    matches!(action, Action::CrashExecutor | Action::RestartExecutor)
+}
+
+const fn is_about_machines(action: Action) -> bool {
+    is_about_executors(action)
+        || matches!(action, Action::Lose | Action::Cut | Action::Isolate | Action::Drain | Action::Add)
+}
 
 fn key_of(action: Action) -> &'static str {
     ACTIONS.iter().find(|(_, known)| *known == action).expect("each action has a key").0
@@ -137,7 +148,8 @@ impl Draft {
             let stays_off = |at: &usize| {
                 cluster.machines()[*at].is_spare && !additions.clone().any(|it| it.machines.contains(at))
             };
-            if matches!(event.action, Action::Lose | Action::Cut | Action::Isolate)
+            if is_about_machines(event.action)
+                && !matches!(event.action, Action::Drain | Action::Add)
                 && event.machines.iter().all(stays_off)
             {
                 return Err(format!("{}: {} is off: add it first", event.place, event.subject));
@@ -224,17 +236,16 @@ fn event_of_file(item: &Field<'_>, keys: &Keys<'_>, path: &Path, cluster: &Clust
         item.fail(&format!("it must have exactly one of {}", ACTIONS.map(|(key, _)| key).join(", ")));
         return Event::default();
     };
-    if !matches!(action, Action::Lose | Action::Cut | Action::Isolate | Action::Drain) {
-        keys.refuse(&["for"], "only lose, cut, isolate and drain have it");
+    if !matches!(action, Action::Lose | Action::Cut | Action::Isolate | Action::Drain | Action::CrashExecutor)
+    {
+        keys.refuse(&["for"], "only lose, cut, isolate, drain and crash_executor have it");
     }
     if *action != Action::Drain {
         keys.refuse(&["deadline"], "only drain has it");
     }
 
     let made = |text: &str| event(*action, text, Some(path), cluster);
-    let mut event = if field.is_list()
-        && matches!(action, Action::Lose | Action::Cut | Action::Isolate | Action::Drain | Action::Add)
-    {
+    let mut event = if field.is_list() && is_about_machines(*action) {
         made(&field.list(Field::text).join(",")).inspect_err(|why| field.fail(why)).unwrap_or_default()
     } else {
         field.parsed(made)
@@ -252,9 +263,8 @@ fn event(action: Action, text: &str, beside: Option<&Path>, cluster: &Cluster) -
     let mut event = message!(Event { action: action, subject: text.to_owned() });
 
     match action {
-        Action::Lose | Action::Cut | Action::Isolate | Action::Drain | Action::Add => {
-            event.machines = phrases::select(text, cluster.machines())?;
-        }
+        _ if is_about_executors(action) => event.machines = executors(text, cluster.machines())?,
+        _ if is_about_machines(action) => event.machines = phrases::select(text, cluster.machines())?,
         Action::MastersAway => event.lasts = Some(parse_span(text)?),
         Action::Apply | Action::ApplyFailing => {
             let path = beside.map_or_else(|| text.into(), |story| story.with_file_name(text));
@@ -267,6 +277,18 @@ fn event(action: Action, text: &str, beside: Option<&Path>, cluster: &Cluster) -
         other => unreachable!("{other:?} has no key"),
     }
     Ok(event)
+}
+
+/// Those of the machines that a text means that have an executor.
+fn executors(text: &str, machines: &[Machine]) -> Result<Vec<usize>, String> {
+    let mut chosen = phrases::select(text, machines)?;
+    chosen.retain(|at| machines[*at].slots > 0);
+
+    if chosen.is_empty() {
+        let names = machines.iter().filter(|machine| machine.slots > 0).map(|machine| machine.name.as_str());
+        return Err(format!("`{text}` has no executor: the machines that have one are {}", listed(names)));
+    }
+    Ok(chosen)
 }
 
 /// The keys and values of an event in the file `path`.

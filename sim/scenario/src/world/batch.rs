@@ -123,7 +123,12 @@ impl Cluster {
     /// A process of a batch task has ended after so much work.
     pub(super) fn note_batch_end(&mut self, task: &TaskKey, work: Duration, has_succeeded: bool) {
         match self.open_batch.get_mut(&task.job) {
-            Some(open) if has_succeeded => _ = open.done.insert(task.number, work),
+            // With `disconnect`, an attempt and its replacement may both succeed.
+            Some(open) if has_succeeded => {
+                if let Some(repeated) = open.done.insert(task.number, work) {
+                    open.lose(repeated);
+                }
+            }
             Some(open) => open.lose(work),
             None => {}
         }

@@ -1,6 +1,7 @@
 //! What the clients of a service see: the tasks that serve them, and the entries of service discovery that lead nowhere.
 //!
-//! [`Cluster::accepts_requests`] and [`Cluster::is_found`] are the only places that decide whether a task serves.
+//! A task serves if its process is [healthy](Cluster::update_serving), if clients [reach](Cluster::reaches_clients) its machine,
+//! and if they [find](Cluster::is_found) it.
 
 use super::{Cluster, processes::Process};
 use crate::outcome::DeadEntries;
@@ -17,11 +18,6 @@ pub(super) struct ClientView {
 }
 
 impl Cluster {
-    /// Whether a request that is sent to a process succeeds.
-    fn accepts_requests(&self, host: usize, process: &Process) -> bool {
-        process.is_healthy() && self.reaches_clients(host)
-    }
-
     /// Whether clients send requests to a process. Without named ports, they know its address in some other way.
     const fn is_found(process: &Process, is_listed: bool) -> bool {
         is_listed || !process.has_named_ports
@@ -39,11 +35,9 @@ impl Cluster {
 
         for (attempt, &host) in self.healthy.of_job(id) {
             let process = self.hosts[host].executor.processes.get(attempt);
-            let Some(process) = process.filter(|process| self.accepts_requests(host, process)) else {
-                continue;
-            };
+            let Some(process) = process.filter(|_| self.reaches_clients(host)) else { continue };
 
-            // An entry has the address of the task's current attempt, not that of an older one which runs on.
+            // An entry has the address of the task's current attempt, not that of a holdover, even if its executor is back.
             let is_listed = listed.binary_search(&attempt.task.number).is_ok() && self.is_current(attempt);
             live_entries += usize::from(is_listed);
             if Self::is_found(process, is_listed) {

@@ -109,14 +109,20 @@ impl Cluster {
                 self.call(request)
                     .map_err(|refusal| format!("run {}: {}", event.subject, refusal.message))?;
             }
-            (Action::Lose | Action::Cut | Action::Isolate | Action::Drain, _)
+            (Action::RestartExecutor, Edge::Begin) => {
+                event.machines.iter().for_each(|&host| self.restart_executor(host));
+            }
+            (Action::Lose | Action::Cut | Action::Isolate | Action::Drain | Action::CrashExecutor, _)
             | (Action::Add, Edge::Begin) => {
                 for &host in &event.machines {
                     self.befall(host, event, edge)
                         .map_err(|why| format!("{}: {why}", self.machines()[host].name))?;
                 }
             }
-            (Action::Add | Action::Apply | Action::ApplyFailing | Action::Run, Edge::End) => {
+            (
+                Action::Add | Action::Apply | Action::ApplyFailing | Action::Run | Action::RestartExecutor,
+                Edge::End,
+            ) => {
                 return Err(format!("{}: that cannot be undone", event.beginning()));
             }
         }
@@ -126,11 +132,12 @@ impl Cluster {
     /// Lets an event happen to one machine.
     fn befall(&mut self, at: usize, event: &Event, edge: Edge) -> Result<(), String> {
         let host = &mut self.hosts[at];
-        let was_lost = host.losses > 0;
+        let was_down = host.losses > 0 || host.crashes > 0;
         let step = if edge == Edge::Begin { 1 } else { -1 };
 
         match event.action {
             Action::Lose => host.losses = host.losses.saturating_add_signed(step),
+            Action::CrashExecutor => host.crashes = host.crashes.saturating_add_signed(step),
             Action::Cut => host.cuts = host.cuts.saturating_add_signed(step),
             Action::Isolate => host.isolations = host.isolations.saturating_add_signed(step),
             Action::Add => host.losses = 0,
@@ -145,7 +152,9 @@ impl Cluster {
             self.kill_executor(at);
             self.kill_participants(at);
             self.kill_workers(at);
-        } else if was_lost {
+        } else if host.crashes > 0 {
+            self.kill_executor(at);
+        } else if was_down {
             self.start_executor(at);
             self.exchange();
         }
@@ -160,7 +169,7 @@ impl Cluster {
     }
 
     /// The masters learn what has happened to a machine when its leases end.
-    fn await_leases(&mut self, host: usize) {
+    pub(super) fn await_leases(&mut self, host: usize) {
         let participants = self.participants.iter().filter(|it| it.host == host).map(|it| it.join.ttl_ms);
         let workers = self
             .workers

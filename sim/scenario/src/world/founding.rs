@@ -1,6 +1,6 @@
 //! Makes a cluster of a setup, and brings it to rest.
 
-use super::{Cluster, Host, participants::Participant, workers::MigrationWorker};
+use super::{Cluster, Host, directory::DataDirectory, participants::Participant, workers::MigrationWorker};
 use crate::{
     healthy::HealthyProcesses,
     master::LoneMaster,
@@ -204,6 +204,7 @@ impl Cluster {
         if let Some(config) = config {
             Arc::make_mut(&mut self.by_address).insert(config.address.clone(), at);
             host.executor.config = Some(Arc::new(config));
+            host.executor.directory = Some(DataDirectory::default());
         }
         Arc::make_mut(&mut self.setup).machines.push(machine);
         self.hosts.push(host);

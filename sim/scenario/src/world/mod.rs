@@ -3,7 +3,9 @@
 mod batch;
 mod catalog;
 mod changes;
+mod checks;
 mod clients;
+mod directory;
 mod events;
 mod executors;
 mod founding;
@@ -103,6 +105,8 @@ pub struct Cluster {
 #[derive(Clone, Debug, Default)]
 struct Host {
     losses: u32,
+    /// Of its executor alone.
+    crashes: u32,
     cuts: u32,
     isolations: u32,
     drains: u32,

@@ -1,9 +1,13 @@
 //! Puts a simulated process in the place of each one that a real cluster knows.
 
-use super::{Cluster, is_running_service, participants::Participant, workers::MigrationWorker};
+use super::{
+    Cluster, directory::DataDirectory, is_running_service, participants::Participant,
+    workers::MigrationWorker,
+};
 use crate::setup::Machine;
 use quorate_core::{
     agent::{Agent, AgentConfig, AgentInput, worker::Worker},
+    level::IDENTITY_LEVEL,
     types::{ExecutorId, LeaseId, ParticipantId},
 };
 use quorate_proto::{message, v1 as pb, v2};
@@ -54,6 +58,11 @@ impl Cluster {
             *namesakes.entry(&executor.name).or_default() += 1;
         }
 
+        let mut volumes = BTreeMap::<u64, Vec<v2::VolumeName>>::new();
+        for volume in state.volumes() {
+            volumes.entry(volume.directory).or_default().extend(volume.id.clone());
+        }
+
         for executor in living {
             let pb::Executor { id, name, address, slots, labels, directory, .. } = executor.clone();
             let is_silent = executor.removing || state.is_cut_off(ExecutorId(id));
@@ -66,14 +75,27 @@ impl Cluster {
                 ..Machine::default()
             };
 
-            let mut config = AgentConfig { name, address, directory, ..self.agent_config(&machine) };
+            let mut config = AgentConfig { name, address, ..self.agent_config(&machine) };
+            // A registration from feature level 1 names no directory.
+            if directory != 0 {
+                config.directory = directory;
+            }
             config.lease.ttl = Duration::from_millis(self.ttl_ms(executor.lease));
             let agent = (!is_silent)
                 .then(|| Agent::in_place_of(executor, config.clone(), self.next_number(), self.now));
 
             let host = self.add_host(machine, Some(config));
-            self.hosts[host].executor.agent = agent;
-            self.hosts[host].executor.id = Some(ExecutorId(id));
+            // Below that level, the records do not tell which executors are too old for an identity.
+            let has_identity = self.setup.origin_level < Some(IDENTITY_LEVEL)
+                || state.executor_identity(ExecutorId(id)).is_some();
+            let own_volumes = volumes.get(&directory).cloned().unwrap_or_default();
+
+            let simulated = &mut self.hosts[host].executor;
+            simulated.id = Some(ExecutorId(id));
+            simulated.directory = has_identity.then(|| DataDirectory::with_volumes(own_volumes));
+            if let Some(agent) = agent {
+                simulated.run(agent, self.now);
+            }
             self.tell_agent(host, AgentInput::Deadline);
         }
     }

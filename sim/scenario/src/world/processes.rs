@@ -1,13 +1,16 @@
 //! The model of a task's process: it starts, serves or works, and ends, each in a stated time.
 
-use super::{Cluster, Timer};
+use super::{Cluster, Timer, checks::Checks};
 use crate::setup::family;
 use quorate_core::{
-    agent::{AgentInput, ProcessEvent},
+    agent::{AgentInput, ProcessEvent, Survivor},
     types::{AttemptId, Time},
 };
-use quorate_proto::v1::{self as pb, AttemptEnd};
-use std::time::Duration;
+use quorate_proto::{
+    v1::{self as pb, AttemptEnd},
+    v2,
+};
+use std::{sync::Arc, time::Duration};
 
 /// How a process ends, with its exit code or signal.
 type Exit = (AttemptEnd, i32);
@@ -19,21 +22,22 @@ const TERMINATED: Exit = (AttemptEnd::Signaled, 15);
 
 #[derive(Clone, Debug)]
 pub(super) struct Process {
-    /// From when on it serves; `None`: it fails, or was asked to end.
-    ready: Option<Time>,
-    is_counted: bool,
-    has_check: bool,
+    /// It fails, or was asked to end.
+    is_down: bool,
+    pub(super) checks: Checks,
     pub(super) has_named_ports: bool,
     is_batch: bool,
     /// When its startup is over.
     works_from: Time,
     pub(super) end: Option<(Time, Exit)>,
+    /// What the next process of its executor adopts; `None`: it dies with its executor.
+    pub(super) survivor: Option<Arc<Survivor>>,
 }
 
 impl Process {
-    /// Whether it has started up, has passed its health check if it has one, and has not received SIGTERM.
-    pub(super) const fn is_healthy(&self) -> bool {
-        self.is_counted && self.ready.is_some()
+    /// Whether it has started up, and has not received SIGTERM.
+    pub(super) fn is_up(&self, now: Time) -> bool {
+        !self.is_down && self.works_from <= now
     }
 }
 
@@ -43,34 +47,43 @@ impl Cluster {
         host: usize,
         attempt: AttemptId,
         specification: &pb::JobSpecification,
+        tail: Option<&v2::JobDefinition>,
     ) {
         let job = attempt.task.job.as_str();
-        let check = specification.options().health.as_ref();
+        let readiness = tail.and_then(|tail| tail.readiness.as_deref());
+        let checks = Checks::new(specification.options().health.as_ref(), readiness);
         let is_batch = specification.r#type() == pb::JobType::Batch;
         let version = self.state().task(&attempt.task).map_or(0, |task| task.version);
         let fails = self.failing.contains(&(job.to_owned(), version));
 
         // What runs when the story begins has started long ago.
         let start = self.begun.map_or(Duration::ZERO, |_| self.setup.times_of(job).start);
-        let ready = self.now.time + start;
+        let works_from = self.now.time + start;
+        // The pauses between the first checks double.
+        self.busy_for(start + start.min(checks.interval));
+
+        let mut survivor = None;
+        if let Some((directory, tail)) = self.hosts[host].executor.directory.as_mut().zip(tail) {
+            directory.create_volumes(&attempt, specification, &tail.volumes);
+            survivor = tail
+                .disconnect
+                .map(|_| Arc::new(Survivor::new(attempt.clone(), specification.clone(), tail.clone())));
+        }
+
         let process = Process {
-            ready: (!fails).then_some(ready),
-            is_counted: false,
-            has_check: check.is_some(),
+            is_down: fails,
+            checks,
             has_named_ports: !is_batch && self.has_named_ports(&attempt.task, version),
             is_batch,
-            works_from: ready,
+            works_from,
             end: None,
+            survivor,
         };
         self.hosts[host].executor.processes.insert(attempt.clone(), process);
         if is_batch {
             self.note_batch_start(&attempt.task);
         }
-        self.set_timer(ready, Timer::Process(host, attempt.clone()));
-        // The pauses between the first checks double.
-        self.busy_for(
-            start + check.map_or(Duration::ZERO, |check| start.min(Duration::from_millis(check.interval_ms))),
-        );
+        self.set_timer(works_from, Timer::Process(host, attempt.clone()));
 
         if fails {
             self.end_process(host, &attempt, start, FAILED);
@@ -100,46 +113,40 @@ impl Cluster {
     }
 
     pub(super) fn wake_process(&mut self, host: usize, attempt: &AttemptId) {
-        let Some(process) = self.hosts[host].executor.processes.get(attempt) else { return };
+        let executor = &mut self.hosts[host].executor;
+        let Some(process) = executor.processes.get(attempt) else { return };
 
         if let Some((_, (end, code))) = process.end.filter(|(at, _)| *at <= self.now.time) {
+            if let Some(directory) = &mut executor.directory
+                && process.is_batch
+                && process.survivor.is_some()
+            {
+                directory.store_guard_result(attempt, end, code);
+            }
             self.remove_process(host, attempt, (end, code) == FINISHED);
 
             let event = ProcessEvent::Ended { end, code, message: String::new() };
             self.tell_agent(host, AgentInput::Process { attempt: attempt.clone(), event });
-        } else if !process.has_check {
-            self.count_if_ready(host, attempt);
+        } else {
+            self.update_serving(host, attempt);
         }
-    }
-
-    pub(super) fn check_process(&mut self, host: usize, attempt: AttemptId) {
-        let failure = (!self.count_if_ready(host, &attempt)).then(|| "it is still starting".to_owned());
-        self.tell_agent(host, AgentInput::Process { attempt, event: ProcessEvent::Checked { failure } });
-    }
-
-    /// Counts a process as healthy from now on, if it serves. Returns whether it does.
-    fn count_if_ready(&mut self, host: usize, attempt: &AttemptId) -> bool {
-        let Some(process) = self.hosts[host].executor.processes.get_mut(attempt) else { return false };
-        let is_ready = process.ready.is_some_and(|ready| ready <= self.now.time);
-
-        if is_ready && !process.is_counted {
-            process.is_counted = true;
-            self.healthy.passed_check(attempt, host);
-            self.touched.insert(attempt.task.job.clone());
-        }
-        is_ready
     }
 
     pub(super) fn terminate_process(&mut self, host: usize, attempt: &AttemptId) {
-        let Some(process) = self.hosts[host].executor.processes.get_mut(attempt) else { return };
-        process.ready = None;
-        self.stop_serving(attempt);
-
-        self.end_process(host, attempt, self.setup.times_of(attempt.task.job.as_str()).stop, TERMINATED);
+        self.stop_process(host, attempt, self.setup.times_of(attempt.task.job.as_str()).stop, TERMINATED);
     }
 
     pub(super) fn kill_process(&mut self, host: usize, attempt: &AttemptId) {
-        self.end_process(host, attempt, Duration::ZERO, KILLED);
+        self.stop_process(host, attempt, Duration::ZERO, KILLED);
+    }
+
+    fn stop_process(&mut self, host: usize, attempt: &AttemptId, after: Duration, exit: Exit) {
+        let Some(process) = self.hosts[host].executor.processes.get_mut(attempt) else { return };
+        process.is_down = true;
+        process.survivor = None;
+
+        self.stop_serving(attempt);
+        self.end_process(host, attempt, after, exit);
     }
 
     /// Lets a process end after some time, unless it does sooner.
@@ -153,7 +160,7 @@ impl Cluster {
         }
     }
 
-    /// A process is gone, whether it has ended or its machine has died.
+    /// A process is gone, whether it has ended or has died with its executor or its machine.
     pub(super) fn remove_process(&mut self, host: usize, attempt: &AttemptId, has_succeeded: bool) {
         let Some(process) = self.hosts[host].executor.processes.remove(attempt) else { return };
         self.stop_serving(attempt);

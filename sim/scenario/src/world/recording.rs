@@ -59,14 +59,32 @@ impl Cluster {
         let changing = self.state().jobs().filter(|(_, job)| job.progress().change().is_some());
 
         for waiting in Vec::from_iter(changing.flat_map(|(id, _)| self.waiting(id))) {
-            let note = Note {
-                at: self.elapsed(),
-                job: Some(waiting.job),
-                text: format!("a task waits: {}", waiting.reason),
-            };
-            if !self.outcome.notes.iter().any(|known| known.job == note.job && known.text == note.text) {
-                self.outcome.notes.push(note);
-            }
+            self.note_wait(waiting);
+        }
+    }
+
+    /// A task that waits for its volumes explains a long outage, even if the wait is over when the story ends.
+    fn note_waits_for_volumes(&mut self, id: &JobId) {
+        let state = self.state();
+        let tail = state.job(id).and_then(|job| state.job_tail(id, job.progress().version));
+        if tail.is_none_or(|tail| tail.volumes.is_empty())
+            || state.tasks(id).all(|(_, task)| task.state() != pb::TaskState::Pending)
+        {
+            return;
+        }
+
+        for waiting in self.waiting(id).into_iter().filter(|waiting| waiting.reason.contains("its volume")) {
+            self.note_wait(waiting);
+        }
+    }
+
+    /// Notes each reason of a job once.
+    fn note_wait(&mut self, waiting: Waiting) {
+        let text = format!("a task waits: {}", waiting.reason);
+        let note = Note { at: self.elapsed(), job: Some(waiting.job), text };
+
+        if !self.outcome.notes.iter().any(|known| known.job == note.job && known.text == note.text) {
+            self.outcome.notes.push(note);
         }
     }
 
@@ -84,6 +102,7 @@ impl Cluster {
         for id in &touched {
             self.sample_job(id);
             self.sample_batch(id);
+            self.note_waits_for_volumes(id);
         }
         if holdings_changed {
             self.sample_holdings();
@@ -230,13 +249,16 @@ impl Cluster {
     /// The masters' sentences have the ids of executors, which nobody can look up in a simulation.
     pub(super) fn with_machine_names(&self, text: &str) -> String {
         const WORD: &str = "executor ";
+        // A volume is on an executor that has a name already, which may begin with digits.
+        const BEFORE_NAMES: [&str; 2] = [" is on ", " its volumes on "];
         let mut parts = text.split(WORD);
         let mut named = String::from_iter(parts.next());
 
         for part in parts {
             let rest = part.trim_start_matches(|letter: char| letter.is_ascii_digit());
             let id = part[..part.len() - rest.len()].parse().ok().map(ExecutorId);
-            match id.and_then(|id| self.by_executor.get(&id)) {
+            let is_name = BEFORE_NAMES.iter().any(|words| named.ends_with(words));
+            match id.filter(|_| !is_name).and_then(|id| self.by_executor.get(&id)) {
                 Some(&host) => named.extend([&self.machines()[host].name, rest]),
                 None => named.extend([WORD, part]),
             }

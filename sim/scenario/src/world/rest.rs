@@ -37,6 +37,9 @@ impl Cluster {
         if self.now.time < self.busy_until || self.absences > 0 || self.has_stopping_tasks() {
             return true;
         }
+        if self.hosts.iter().any(|host| host.executor.is_restarting) {
+            return true;
+        }
         if self.begun.is_none() {
             return self.has_timer_within(self.longest_trial() + LOOK);
         }
@@ -117,8 +120,11 @@ impl Cluster {
         processes.any(|process| process.end.is_some_and(|(at, _)| at <= limit))
     }
 
-    /// Whether the masters wait for an executor whose tasks may run on without them.
+    /// Whether the masters wait for an executor whose tasks may run on without them. The wait for a mere holdover lasts
+    /// a day, and its end changes nothing.
     fn has_absent_tasks(&self) -> bool {
-        self.state().executors().any(|executor| self.state().is_cut_off(ExecutorId(executor.id)))
+        let state = self.state();
+        let mut ids = state.executors().map(|executor| ExecutorId(executor.id));
+        ids.any(|id| state.is_cut_off(id) && state.held(id).next().is_some())
     }
 }

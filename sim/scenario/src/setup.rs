@@ -62,7 +62,12 @@ impl Default for Setup {
             jobs: Vec::new(),
             collections: Vec::new(),
             sources: 0,
-            times: Times { start: Duration::from_secs(2), stop: Duration::from_secs(1), run: None },
+            times: Times {
+                start: Duration::from_secs(2),
+                ready: Duration::ZERO,
+                stop: Duration::from_secs(1),
+                run: None,
+            },
             job_times: BTreeMap::new(),
             load: Duration::from_secs(1),
             lease: LeaseTimes::default(),
@@ -178,8 +183,10 @@ fn cluster_time(records: &[(&[u8], &[u8])], wall_ms: u64) -> ClusterTime {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Times {
-    /// From the start until a process serves.
+    /// From the start until a process is up.
     pub start: Duration,
+    /// From then until a task of a service can serve.
+    pub ready: Duration,
     /// From SIGTERM until it has ended.
     pub stop: Duration,
     /// Until a task of a batch job has finished; `None`: longer than the story.

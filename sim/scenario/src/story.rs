@@ -47,6 +47,8 @@ pub enum Action {
     CrashExecutor,
     /// The executors of machines shut down for a restart, and start again.
     RestartExecutor,
+    /// The tasks of a service run on but cannot serve, as when a dependency is down.
+    Unready,
 }
 
 /// One thing that happens.
@@ -90,6 +92,7 @@ impl Event {
             Action::Apply => format!("{subject} is applied"),
             Action::ApplyFailing => format!("{subject} is applied, and its tasks will fail"),
             Action::Run => format!("{subject} is run"),
+            Action::Unready => format!("the tasks of {subject} cannot serve"),
             Action::CrashExecutor => format!("{} killed", self.executors()),
             Action::RestartExecutor => format!("{} restarted", self.executors()),
         }
@@ -107,6 +110,7 @@ impl Event {
     pub(crate) fn ending(&self) -> String {
         match self.machines.len() {
             _ if self.action == Action::CrashExecutor => format!("{} back", self.executors()),
+            _ if self.action == Action::Unready => format!("the tasks of {} can serve again", self.subject),
             0 => "the masters are back".to_owned(),
             1 => format!("{} is back", self.subject),
             count => format!("{count} machines ({}) are back", self.subject),

@@ -202,6 +202,7 @@ fn all_times(keys: &Keys<'_>, setup: &mut Setup, path: &Path) -> Vec<Timed> {
 
 fn times(keys: &Keys<'_>, mut times: Times) -> Times {
     times.start = time(keys, "start").unwrap_or(times.start);
+    times.ready = time(keys, "ready").unwrap_or(times.ready);
     times.stop = time(keys, "stop").unwrap_or(times.stop);
     times.run = time(keys, "run").or(times.run);
     times

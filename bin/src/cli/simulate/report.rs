@@ -197,6 +197,15 @@ impl<'a> Report<'a> {
                 .failing_services()
                 .map(|job| format!("The tasks of {job} fail in the cluster, and go on failing.")),
         );
+        let mut unready = BTreeMap::<_, usize>::new();
+        self.cluster.unready_tasks().for_each(|task| *unready.entry(&task.job).or_default() += 1);
+        all.extend(unready.into_iter().map(|(job, tasks)| {
+            format!(
+                "In the cluster, {job} has {}. Only a restart makes such a task ready.",
+                counted(tasks, "unready task")
+            )
+        }));
+
         let level = self.cluster.state().feature_level();
         if let Some(real) = setup.origin_level.filter(|real| *real < level) {
             all.push(format!(
@@ -237,8 +246,11 @@ impl<'a> Report<'a> {
 }
 
 fn described(times: Times) -> String {
-    let run = times
-        .run
-        .map_or_else(String::new, |run| format!(", works for {} in a batch job,", format_duration(run)));
-    format!("starts in {}{run} and stops in {}", format_duration(times.start), format_duration(times.stop))
+    let ready = (!times.ready.is_zero())
+        .then(|| format!(", is ready {} later in a service", format_duration(times.ready)));
+    let run = times.run.map(|run| format!(", works for {} in a batch job", format_duration(run)));
+
+    let mut more = String::from_iter(ready.into_iter().chain(run));
+    more.extend((!more.is_empty()).then_some(','));
+    format!("starts in {}{more} and stops in {}", format_duration(times.start), format_duration(times.stop))
 }

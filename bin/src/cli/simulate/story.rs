@@ -22,7 +22,7 @@ use serde_json::{Map, Value, json};
 use std::{collections::BTreeSet, path::Path, time::Duration};
 
 /// The keys of the events. Those that have flags have `-` for `_` there.
-const ACTIONS: [(&str, Action); 11] = [
+const ACTIONS: [(&str, Action); 12] = [
     ("lose", Action::Lose),
     ("cut", Action::Cut),
     ("isolate", Action::Isolate),
@@ -34,6 +34,7 @@ const ACTIONS: [(&str, Action); 11] = [
     ("run", Action::Run),
     ("crash_executor", Action::CrashExecutor),
     ("restart_executor", Action::RestartExecutor),
+    ("unready", Action::Unready),
 ];
 
 const fn is_about_executors(action: Action) -> bool {
@@ -181,6 +182,15 @@ impl Draft {
         let gauges =
             BTreeSet::from_iter(beginning.gauges.iter().map(|gauge| gauge.name.as_str()).chain(services));
 
+        for Event { subject, place, .. } in self.events.iter().filter(|it| it.action == Action::Unready) {
+            if !gauges.intersection(&jobs).any(|id| id == subject) {
+                let names = listed(gauges.intersection(&jobs).copied());
+                return Err(format!(
+                    "{place}: unready is `{subject}`: it must be a service; the services are {names}"
+                ));
+            }
+        }
+
         for (id, place) in timed {
             let setup = cluster.setup();
             if gauges.contains(id.as_str())
@@ -236,9 +246,16 @@ fn event_of_file(item: &Field<'_>, keys: &Keys<'_>, path: &Path, cluster: &Clust
         item.fail(&format!("it must have exactly one of {}", ACTIONS.map(|(key, _)| key).join(", ")));
         return Event::default();
     };
-    if !matches!(action, Action::Lose | Action::Cut | Action::Isolate | Action::Drain | Action::CrashExecutor)
-    {
-        keys.refuse(&["for"], "only lose, cut, isolate, drain and crash_executor have it");
+    if !matches!(
+        action,
+        Action::Lose
+            | Action::Cut
+            | Action::Isolate
+            | Action::Drain
+            | Action::CrashExecutor
+            | Action::Unready
+    ) {
+        keys.refuse(&["for"], "only lose, cut, isolate, drain, crash_executor and unready have it");
     }
     if *action != Action::Drain {
         keys.refuse(&["deadline"], "only drain has it");
@@ -273,7 +290,7 @@ fn event(action: Action, text: &str, beside: Option<&Path>, cluster: &Cluster) -
             let jobs = files::job_files(&[path], beside.as_slice()).and_then(|found| files::jobs(&found));
             event.jobs = jobs.map_err(|failure| failure.message.replace("\nerror: ", "; "))?.into();
         }
-        Action::Run => {}
+        Action::Run | Action::Unready => {}
         other => unreachable!("{other:?} has no key"),
     }
     Ok(event)

@@ -6,7 +6,10 @@ use crate::{
     setup::Job,
     story::{Action, Event, Story},
 };
-use quorate_core::{limits::WORKER_STOP_MS, types::Time};
+use quorate_core::{
+    limits::WORKER_STOP_MS,
+    types::{JobId, Time},
+};
 use quorate_proto::{
     calls::Call as _,
     message,
@@ -22,6 +25,16 @@ const RETRY: Duration = Duration::from_millis(100);
 enum Edge {
     Begin,
     End,
+}
+
+impl Edge {
+    /// How it changes the number of events that are in effect.
+    const fn step(self) -> i32 {
+        match self {
+            Self::Begin => 1,
+            Self::End => -1,
+        }
+    }
 }
 
 impl Cluster {
@@ -109,6 +122,12 @@ impl Cluster {
                 self.call(request)
                     .map_err(|refusal| format!("run {}: {}", event.subject, refusal.message))?;
             }
+            (Action::Unready, _) => {
+                let id = JobId::parse(&event.subject).ok_or_else(|| {
+                    format!("unready is `{}`: it must be the id of a service", event.subject)
+                })?;
+                self.change_readiness(&id, edge.step());
+            }
             (Action::RestartExecutor, Edge::Begin) => {
                 event.machines.iter().for_each(|&host| self.restart_executor(host));
             }
@@ -133,7 +152,7 @@ impl Cluster {
     fn befall(&mut self, at: usize, event: &Event, edge: Edge) -> Result<(), String> {
         let host = &mut self.hosts[at];
         let was_down = host.losses > 0 || host.crashes > 0;
-        let step = if edge == Edge::Begin { 1 } else { -1 };
+        let step = edge.step();
 
         match event.action {
             Action::Lose => host.losses = host.losses.saturating_add_signed(step),

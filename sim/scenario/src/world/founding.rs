@@ -83,6 +83,8 @@ impl Cluster {
             workers: Vec::new(),
             applied: BTreeMap::new(),
             failing: BTreeSet::new(),
+            unready: BTreeMap::new(),
+            unready_attempts: BTreeSet::new(),
             awaited: BTreeSet::new(),
             changes: Arc::default(),
             begun: None,

@@ -75,6 +75,10 @@ pub struct Cluster {
     applied: BTreeMap<String, u32>,
     /// The versions of jobs whose processes fail.
     failing: BTreeSet<(String, u32)>,
+    /// How many events make the tasks of a service unready.
+    unready: BTreeMap<JobId, u32>,
+    /// The attempts that fail their readiness checks in a real cluster.
+    unready_attempts: BTreeSet<AttemptId>,
     /// The jobs that others wait for.
     awaited: BTreeSet<String>,
     changes: Arc<Changes>,

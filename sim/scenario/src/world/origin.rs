@@ -8,7 +8,7 @@ use crate::setup::Machine;
 use quorate_core::{
     agent::{Agent, AgentConfig, AgentInput, worker::Worker},
     level::IDENTITY_LEVEL,
-    types::{ExecutorId, LeaseId, ParticipantId},
+    types::{AttemptId, Epoch, ExecutorId, LeaseId, ParticipantId, TaskKey},
 };
 use quorate_proto::{message, v1 as pb, v2};
 use std::{collections::BTreeMap, time::Duration};
@@ -29,7 +29,13 @@ impl Cluster {
         self.failing.iter().map(|(id, _)| id.as_str())
     }
 
-    /// A version of a service goes on failing if it has failed, and none of its tasks is well.
+    /// The tasks of a real cluster that are taken to stay unready until they are restarted.
+    pub fn unready_tasks(&self) -> impl Iterator<Item = &TaskKey> {
+        self.unready_attempts.iter().map(|attempt| &attempt.task)
+    }
+
+    /// A version of a service goes on failing if it has failed, and none of its tasks is well. An attempt that has been
+    /// ready and is not any more stays unready.
     fn adopt_failures(&mut self) {
         let state = self.master.node().state();
         let is_well = |task: &pb::Task| {
@@ -43,6 +49,12 @@ impl Cluster {
 
             if tasks().any(|task| task.failures > 0) && !tasks().any(is_well) {
                 self.failing.insert((id.to_string(), version));
+            }
+
+            for (key, task) in state.tasks(id) {
+                if task.state() == pb::TaskState::Online && state.readiness_failure(task).is_some() {
+                    self.unready_attempts.insert(AttemptId { task: key.clone(), epoch: Epoch(task.epoch) });
+                }
             }
         }
     }

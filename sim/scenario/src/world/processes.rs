@@ -29,6 +29,8 @@ pub(super) struct Process {
     is_batch: bool,
     /// When its startup is over.
     works_from: Time,
+    /// From when on it can serve.
+    pub(super) ready_from: Time,
     pub(super) end: Option<(Time, Exit)>,
     /// What the next process of its executor adopts; `None`: it dies with its executor.
     pub(super) survivor: Option<Arc<Survivor>>,
@@ -57,10 +59,11 @@ impl Cluster {
         let fails = self.failing.contains(&(job.to_owned(), version));
 
         // What runs when the story begins has started long ago.
-        let start = self.begun.map_or(Duration::ZERO, |_| self.setup.times_of(job).start);
-        let works_from = self.now.time + start;
+        let times = self.begun.map(|_| self.setup.times_of(job));
+        let start = times.map_or(Duration::ZERO, |times| times.start);
+        let ready = start + times.filter(|_| !is_batch && !fails).map_or(Duration::ZERO, |times| times.ready);
         // The pauses between the first checks double.
-        self.busy_for(start + start.min(checks.interval));
+        self.busy_for(ready + ready.min(checks.interval));
 
         let mut survivor = None;
         if let Some((directory, tail)) = self.hosts[host].executor.directory.as_mut().zip(tail) {
@@ -75,7 +78,8 @@ impl Cluster {
             checks,
             has_named_ports: !is_batch && self.has_named_ports(&attempt.task, version),
             is_batch,
-            works_from,
+            works_from: self.now.time + start,
+            ready_from: self.now.time + ready,
             end: None,
             survivor,
         };
@@ -83,7 +87,7 @@ impl Cluster {
         if is_batch {
             self.note_batch_start(&attempt.task);
         }
-        self.set_timer(works_from, Timer::Process(host, attempt.clone()));
+        self.set_timer(self.now.time + ready, Timer::Process(host, attempt.clone()));
 
         if fails {
             self.end_process(host, &attempt, start, FAILED);

@@ -1,8 +1,11 @@
 """Simulated executors keep results, tasks and volumes as real ones do, and the report explains the outcome."""
 
+import json
+
 import pytest
 from fleet import has, started
 from members import run
+from packing import unpack
 from programs import PROGRAM
 from test_simulate import THREE, WEB, course, file, play, service, simulate
 from test_simulate_batch import JOB, batch, inputs
@@ -165,6 +168,35 @@ def test_the_executors_of_a_real_cluster_keep_their_identities_and_volumes():
 
             assert (course(report, "db"), course(report), machines(report)) == ([1, 0, 1], [2, 2, 2], ["old"] * 3)
             has(told(report), "its volume data is on executor old")
+
+
+@pytest.mark.parametrize(("archive", "level"), [("level-9", 9), ("level-10-0.4.0", 10)])
+def test_an_older_cluster_is_upgraded_and_the_report_says_so(archive, level, tmp_path):
+    unpack(archive, tmp_path)
+    report = simulate("--backup=saved.snapshot", file("db.json", DB), "--expect=db keeps 1")
+
+    has(" ".join(report["assumed"]), f"is at feature level {level}, but is simulated as if it were upgraded")
+
+
+def test_an_executor_from_level_1_gets_a_data_directory(tmp_path):
+    unpack("level-1", tmp_path)
+    story = file("story.json", {"events": [{"restart_executor": "worker-1"}]})
+
+    assert course(simulate("--backup=saved.snapshot", "--story", story)) == [1, 0, 1]
+
+
+def test_an_old_executor_of_a_new_cluster_gets_no_volumes():
+    with started() as fleet:
+        fleet.agent("new")
+        (executor,) = json.loads(fleet.masters[0].request("/v1/fleet/list", "{}")[1])["executors"]
+        old = {"name": "old", "address": "127.0.0.1:9", "slots": 8, "incarnation": 1, "directory": 1}
+        old["labels"] = executor["executor"]["labels"]
+        assert fleet.masters[0].request("/v1/fleet/register", json.dumps(old))[0] == 200
+        fleet("snapshot save backup")
+
+        jobs = file("jobs.json", [WEB, {**DB, "abandon_volumes_after": "1s"}])
+        report = simulate("--backup=backup", jobs, "--lose=new")
+        assert (course(report, "db"), machines(report)) == ([1, 0, 0], ["old", "old"])
 
 
 @pytest.mark.parametrize("level", [9, 10])

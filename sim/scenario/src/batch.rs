@@ -1,6 +1,6 @@
 //! What became of a batch job in a story, and whether that is in time.
 
-use crate::outcome::seconds;
+use crate::time::seconds;
 use std::time::Duration;
 
 /// A batch job, a step of one, or a run of a schedule.

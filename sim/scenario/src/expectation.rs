@@ -2,8 +2,9 @@
 
 use crate::{
     batch::BatchResult,
-    outcome::{Gauge, Outcome, Point, seconds},
+    outcome::{Gauge, Outcome, Point},
     setup::family,
+    time::seconds,
 };
 use std::time::Duration;
 

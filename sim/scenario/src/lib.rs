@@ -15,14 +15,16 @@ mod search;
 mod setup;
 mod shrink;
 mod story;
+mod time;
 mod world;
 
 pub use batch::{BatchJob, BatchResult};
 pub use expectation::{Bound, Expectation};
 pub use healthy::HealthyProcesses;
 pub use master::LoneMaster;
-pub use outcome::{DeadEntries, Gauge, Note, Outcome, Placement, Point, Preemption, Waiting, seconds};
+pub use outcome::{DeadEntries, Gauge, Note, Outcome, Placement, Point, Preemption, Waiting};
 pub use search::{Allowance, Findings, Search};
 pub use setup::{Collection, Job, Machine, Project, Setup, Times};
 pub use story::{Action, Event, Story};
+pub use time::seconds;
 pub use world::Cluster;

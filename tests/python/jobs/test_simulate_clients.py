@@ -95,7 +95,7 @@ def test_the_story_outlasts_the_deadline_of_a_drain():
 
 def test_the_text_has_the_dead_entries_up_to_the_end_of_the_story():
     cluster = (file("web.json", LISTED), "--fleet", file("own.json", THREE))
-    lines = run(PROGRAM, "simulate", *cluster, "--lose=m", "--duration=3s").stdout.splitlines()
+    lines = run(PROGRAM, "simulate", *cluster, "--lose=m", "--duration=3s").stderr.splitlines()
 
     header = lines.index("DEAD IN DISCOVERY  MOST TASKS  FIRST AT  TOTAL TIME")
     assert lines[header + 1].split() == ["web", "2", "0.0s", "3.0s"]

@@ -50,7 +50,13 @@ pub(super) async fn run(args: SimulateArgs, shared: &Shared) -> Result<(), Failu
     let report = play(&cluster, &search, &progress).map_err(wrong)?;
     write_files(&args, &report)?;
     let printed = match shared.output {
-        Format::Table => output::line(&text::of(&report, args.save.as_deref())),
+        Format::Table => {
+            let printed = output::line(&text::of(&report, args.save.as_deref()));
+            if let Some(table) = text::dead_entries(&report) {
+                output::stderr::note(&format!("\n{table}"));
+            }
+            printed
+        }
         Format::Json => output::json(&json::of(&report)),
     };
 

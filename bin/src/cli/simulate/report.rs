@@ -215,12 +215,6 @@ impl<'a> Report<'a> {
         if self.cluster.state().volumes().next().is_some() {
             all.push("A lost machine keeps its disk, so its volumes are intact when it is back.".to_owned());
         }
-        if !self.outcome.gauges.is_empty() {
-            all.push(
-                "Clients reach every machine that is neither lost nor isolated, and follow service discovery at once."
-                    .to_owned(),
-            );
-        }
         if self.outcome.gauges.iter().any(|gauge| gauge.name == "@segments") {
             all.push(format!("A query node loads one segment in {}.", format_duration(setup.load)));
             all.push(

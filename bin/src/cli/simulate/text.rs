@@ -21,7 +21,6 @@ pub(super) fn of(report: &Report<'_>, saved: Option<&Path>) -> String {
         Some(report.summary()),
         table(NOTES, report.notes()),
         table(SERVICES, report.services()),
-        table(DEAD_ENTRIES, report.dead_entries()),
         table(BATCH, batch::rows(&report.outcome.batch_jobs)),
         table(PREEMPTED, report.preempted()),
         table(WAITING, report.waiting()),
@@ -31,6 +30,11 @@ pub(super) fn of(report: &Report<'_>, saved: Option<&Path>) -> String {
         replay,
     ];
     Vec::from_iter(parts.into_iter().flatten()).join("\n\n")
+}
+
+/// The table of dead tasks in service discovery. It is not part of [`of`], because released scripts parse that text.
+pub(super) fn dead_entries(report: &Report<'_>) -> Option<String> {
+    table(DEAD_ENTRIES, report.dead_entries())
 }
 
 /// `None` without rows.

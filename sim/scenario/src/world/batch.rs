@@ -3,7 +3,7 @@
 use super::{Cluster, outlook::Outlook};
 use crate::{
     batch::{BatchJob, BatchResult},
-    outcome::seconds,
+    time::seconds,
 };
 use quorate_core::types::{JobId, TaskKey};
 use quorate_proto::v1::{self as pb, JobState};

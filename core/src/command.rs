@@ -39,7 +39,7 @@ mod validate;
 pub(crate) use catalog::row_bytes;
 pub use definition::applied_definition;
 pub(crate) use definition::definition_level;
-pub use executors::is_volume_name;
+pub use field::is_volume_name;
 pub(crate) use options::pattern;
 pub use options::{applied_specification, dependency_order, is_relative_path};
 pub(crate) use purpose::Purpose;

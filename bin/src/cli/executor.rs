@@ -328,10 +328,9 @@ async fn list(cluster: &Client, format: Format) -> Result<(), Failure> {
 
 fn show(status: &pb::ExecutorStatus, tail: &v2::ReplyTail, format: Format) -> Result<(), Failure> {
     let measured = tail.measured.as_ref();
-    let version = tail.identity.as_ref().map(|identity| &identity.version);
     if format == Format::Json {
         let mut value = records::executor(status);
-        value["version"] = json!(version);
+        value["version"] = json!(tail.identity.as_ref().map(|identity| &identity.version));
         if let Some(measured) = measured {
             value["used"] = services::usage_json(measured.used);
             value["asked"] = services::usage_json(measured.asked);
@@ -345,10 +344,6 @@ fn show(status: &pb::ExecutorStatus, tail: &v2::ReplyTail, format: Format) -> Re
         "executor {} ({}) at {}: {} of {} slots used",
         executor.id, executor.name, executor.address, status.slots_used, executor.slots
     ))?;
-
-    if let Some(version) = version {
-        output::line(&output::harmless(&format!("it runs quorate {version}")))?;
-    }
 
     let amounts: Vec<_> = offer::amounts(&executor)
         .map(|(name, amount)| format!("{} {name}", offer::shown(name, amount)))

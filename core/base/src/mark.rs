@@ -447,7 +447,7 @@ marks! {
     HoldoverResumed = "task: an attempt that was given up gets its task back when its executor returns",
     HoldoverServes = "task: an attempt keeps running on a returned executor until its replacement serves",
     TaskInterrupted = "task: an interrupted task fails because its job forbids a rerun",
-    ShutdownDrains = "fleet: an executor that shuts down waits for the replacements of its start-first tasks",
+    ShutdownAwaitsSurge = "fleet: a task on an executor that shuts down is stopped when its surge task serves",
     TaskUnready = "task: an online task fails its readiness check",
     VolumeAbandoned = "volume: a task stops waiting for its volumes",
     VolumeDeleted = "volume: an executor has deleted a volume",

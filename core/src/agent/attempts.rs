@@ -160,10 +160,7 @@ impl Attempt {
     fn awaits_replacement(&self, spared: Spared) -> bool {
         let starts_first =
             || self.launch.as_ref().and_then(|it| it.tail.as_ref()).is_some_and(|it| it.starts_first());
-        spared.start_first
-            && self.is_healthy()
-            && starts_first()
-            && !(spared.survivors && self.survives_restart())
+        spared.start_first && self.is_healthy() && starts_first()
     }
 
     pub(super) fn phase(&self) -> pb::AttemptPhase {
@@ -278,10 +275,6 @@ impl Attempts {
 
     pub(super) fn any_ended(&self) -> bool {
         self.all.values().any(Attempt::is_ended)
-    }
-
-    pub(super) fn any_awaits_replacement(&self, spared: Spared) -> bool {
-        spared.start_first && self.all.values().any(|attempt| attempt.awaits_replacement(spared))
     }
 
     /// The slots of all attempts that have not ended.

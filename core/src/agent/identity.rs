@@ -3,10 +3,10 @@
 //! An agent has a durable identity only if its driver has called [`Agent::recover`]. Only then does it emit the outputs
 //! that such a driver must carry out, and get the tasks of jobs with the options of feature level 11.
 
-use super::{Agent, ExecutorOutput, Stage, attempts::Launch, session::Joining};
+use super::{Agent, ExecutorOutput, Stage, attempts::Launch, readiness::report_text, session::Joining};
 use crate::{
     level::SHIPPED_LEVEL,
-    limits::{REPORT_TEXT_BYTES, REPORTED_VOLUMES},
+    limits::REPORTED_VOLUMES,
     types::{AttemptId, Now, Time},
 };
 use quorate_proto::{message, v1 as pb, v2};
@@ -25,6 +25,8 @@ pub struct Inventory {
     pub survivors: Vec<Survivor>,
     /// The volumes in the data directory.
     pub volumes: Vec<v2::VolumeName>,
+    /// Whether the data directory has local resources of jobs.
+    pub has_files: bool,
 }
 
 /// An attempt that still runs, and that had not been asked to stop.
@@ -62,6 +64,7 @@ fn name_of((job, task, name): &VolumeKey) -> v2::VolumeName {
 pub(super) struct Identity {
     version: String,
     volumes: BTreeSet<VolumeKey>,
+    has_files: bool,
     deletions: BTreeMap<VolumeKey, Deletion>,
     /// The masters know the identity of the present registration.
     pub(super) is_known: bool,
@@ -83,9 +86,10 @@ impl Agent {
     /// The executor's last process must have ended, and must have been the only one to use the data directory.
     pub fn recover(&mut self, now: Now, inventory: Inventory) {
         debug_assert!(self.takes_tails && self.config.directory != 0, "an identity needs a data directory");
-        let Inventory { version, results, survivors, volumes } = inventory;
+        let Inventory { version, results, survivors, volumes, has_files } = inventory;
         let volumes = volumes.iter().map(key_of).collect();
-        self.identity = Some(Identity { version, volumes, asks_for_files: true, ..Identity::default() });
+        self.identity =
+            Some(Identity { version, volumes, has_files, asks_for_files: true, ..Identity::default() });
 
         // After a restart in place, the attempts have their results.
         let is_joining = matches!(self.stage, Stage::Joining(_));
@@ -121,6 +125,7 @@ impl Agent {
             results: self.attempts.results(),
             requested_ns: now.0.max(1),
             volumes: identity.volumes.iter().take(REPORTED_VOLUMES).map(name_of).collect(),
+            has_files: identity.has_files,
         }))
     }
 
@@ -151,7 +156,7 @@ impl Agent {
             directory: self.config.directory,
             version: identity.version.clone(),
             rival: identity.rival,
-            shutting_down: self.awaits_replacements(),
+            shutdown: self.reported_shutdown().into(),
             readiness: self.attempts.readiness_reports(),
             deleted: deleted.collect(),
             asks_for_files: identity.asks_for_files,
@@ -209,10 +214,4 @@ impl Agent {
             .volumes
             .extend(volumes.map(|(task, name)| (attempt.task.job.to_string(), task, name.to_owned())));
     }
-}
-
-/// The reason for a failure as a report carries it: short, and never empty.
-pub(super) fn report_text(why: &str) -> String {
-    if why.is_empty() { "it has failed" } else { &why[..why.floor_char_boundary(REPORT_TEXT_BYTES)] }
-        .to_owned()
 }

@@ -39,7 +39,7 @@ use crate::{
     limits,
     mark::{self, CodePath},
     random::Rng,
-    types::{AttemptId, CallKey, ClusterId, ExecutorId, Incarnation, Now, RequestKey, Term, Time},
+    types::{AttemptId, CallKey, ClusterId, ExecutorId, Incarnation, Index, Now, RequestKey, Term, Time},
 };
 use attempts::Attempts;
 use core::time::Duration;
@@ -493,7 +493,10 @@ impl Agent {
             Stage::Joining(_) => self.join(now),
             Stage::Serving(_) if is_leaving && idle => self.report_then_leave(now),
             Stage::Serving(serving) => {
-                self.attempts.start_ready(now, serving.deadline.end(), &mut self.outputs);
+                // Until the first desired set, surviving attempts may use what the masters have given to others.
+                if serving.seen != Index(0) || !self.attempts.has_adopted() {
+                    self.attempts.start_ready(now, serving.deadline.end(), &mut self.outputs);
+                }
                 self.heartbeat(now);
             }
             Stage::Fenced { executor, incarnation } if idle => {

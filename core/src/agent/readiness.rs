@@ -1,7 +1,7 @@
 //! When an attempt's readiness is checked, and what the results mean. No result stops the attempt.
 
-use super::{health::FIRST_PAUSE, identity::report_text};
-use crate::types::Time;
+use super::health::FIRST_PAUSE;
+use crate::{limits::REPORT_TEXT_BYTES, types::Time};
 use core::time::Duration;
 use quorate_proto::v2;
 
@@ -59,4 +59,10 @@ impl Readiness {
         }
         was_ready_before != self.verdict.as_ref().map(String::is_empty)
     }
+}
+
+/// The reason for a failure as a report carries it: short, and never empty.
+pub(super) fn report_text(why: &str) -> String {
+    if why.is_empty() { "it has failed" } else { &why[..why.floor_char_boundary(REPORT_TEXT_BYTES)] }
+        .to_owned()
 }

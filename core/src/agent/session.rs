@@ -301,8 +301,9 @@ impl Agent {
         if self.attempts.any_ended() && now < report_by {
             return self.heartbeat(now);
         }
-        // The executor's next process takes over the registration with the attempts that are left.
-        if self.attempts.any_live() {
+        // The executor's next process brings the attempts and the results that are left. If this one deregistered, their
+        // tasks would run again at once.
+        if self.attempts.any_live() || !self.attempts.results().is_empty() {
             return self.stop();
         }
 

@@ -3,6 +3,7 @@
 use super::{Agent, Stage, attempts::Spared};
 use crate::{limits::SHUTDOWN_DRAIN_MS, types::Time};
 use core::time::Duration;
+use quorate_proto::v2::ExecutorShutdown;
 
 /// An agent that was asked to end.
 #[derive(Clone, Copy, Debug)]
@@ -17,7 +18,7 @@ impl Agent {
     pub(super) fn on_shutdown(&mut self, now: Time, is_restart: bool) {
         if let Some(shutdown) = &mut self.shutdown {
             shutdown.is_restart &= is_restart;
-            return;
+            return self.note_news(true);
         }
 
         let identity = self.identity.as_ref();
@@ -57,8 +58,12 @@ impl Agent {
         Some(self.shutdown?.drains_until?.min(half_lease))
     }
 
-    /// Whether the masters should move tasks away, because the agent waits for that.
-    pub(super) fn awaits_replacements(&self) -> bool {
-        self.attempts.any_awaits_replacement(self.spared())
+    /// What the masters are told, so that they place no further tasks here, and start surge tasks.
+    pub(super) fn reported_shutdown(&self) -> ExecutorShutdown {
+        match self.shutdown {
+            None => ExecutorShutdown::Unspecified,
+            Some(Shutdown { is_restart: true, .. }) => ExecutorShutdown::Restart,
+            Some(_) => ExecutorShutdown::Stop,
+        }
     }
 }

@@ -10,7 +10,7 @@ use crate::{
 };
 use pb::member_change::Change;
 use proptest::prelude::*;
-use quorate_proto::v2;
+use quorate_proto::{message, v2};
 
 fn job(id: &str) -> JobId {
     JobId::parse(id).unwrap()
@@ -328,6 +328,34 @@ fn all_added() -> Vec<FullProposal> {
     commands.map(|it| FullProposal::new(ClusterTime(5), 6, it.needs_request().then_some(id), it)).into()
 }
 
+/// The commands that are newer than [`AddedCommand`], with their bytes. No line of this may change either.
+fn all_later() -> Vec<(LogProposal, &'static str)> {
+    let request = Box::new(message!(v2::RegisterExecutorRequest { requested_ns: 1 }));
+    let report = Box::new(message!(v2::ExecutorReport { rival: 3 }));
+    let deletion = Box::new(message!(v2::DeleteVolumeRequest { directory: 4 }));
+
+    let commands = [
+        (
+            LogCommand::JoinExecutor { request, ttl_ms: 2, grace_ms: 3 },
+            "010301440000000500000000000000060000000000000001070000000000000008000000000000000900000000000000000200000000000000380102000000000000000300000000000000",
+        ),
+        (
+            LogCommand::ReportExecutor { executor: ExecutorId(1), incarnation: Incarnation(2), report },
+            "0104012c0000000500000000000000060000000000000000000100000000000000020000000000000002000000000000001803",
+        ),
+        (
+            LogCommand::DeleteVolume { request: deletion },
+            "0105013400000005000000000000000600000000000000010700000000000000080000000000000009000000000000000002000000000000001804",
+        ),
+    ];
+    let id = RequestId { session: SessionId(7), sequence: 8, lowest_open: 9 };
+    let proposal = |it: LogCommand| LogProposal {
+        request: it.needs_request().then_some(id),
+        ..LogProposal::new(ClusterTime(5), 6, it)
+    };
+    commands.map(|(command, golden)| (proposal(command), golden)).into()
+}
+
 // No line of this may change either.
 const ADDED_GOLDEN: [&str; 15] = [
     "01000136000000050000000000000006000000000000000107000000000000000800000000000000090000000000000000030000000000000012016a00",
@@ -360,9 +388,21 @@ fn the_bytes_of_every_added_command_are_pinned() {
 }
 
 #[test]
+fn the_bytes_of_every_later_command_are_pinned() {
+    for (proposal, golden) in all_later() {
+        let level = proposal.command.level();
+        let bytes = encode_proposal(&proposal, level);
+        assert_eq!(hex(&bytes), golden, "{proposal:?}");
+        assert_eq!(decode_proposal(&bytes, level), Ok(proposal));
+    }
+}
+
+#[test]
 fn every_row_of_the_table_has_a_pinned_example() {
     let examples = all().into_iter().map(|command| proposal(command).into()).chain(all_added());
-    let pinned = Vec::from_iter(examples.map(|example| LogProposal::from(example).command.tag()));
+    let examples =
+        examples.map(LogProposal::from).chain(all_later().into_iter().map(|(proposal, _)| proposal));
+    let pinned = Vec::from_iter(examples.map(|example| example.command.tag()));
 
     for tag in (0..=u16::MAX).filter(|tag| decoder(*tag).is_some()) {
         assert!(pinned.contains(&tag), "the command with tag {tag} has no example");

@@ -1,9 +1,8 @@
 //! Checks a job's definition of `quorate.v2`. The check of an option that only a tail can hold belongs here.
 
 use super::{
-    executors::check_volume_name,
     extension::require_port,
-    field::{Checked, at_most, number, require},
+    field::{Checked, at_most, number, require, volume_name},
     options::{health, is_relative_path, is_variable, selectors, with_tail},
 };
 use crate::{
@@ -94,7 +93,7 @@ fn check_volumes(given: &mut v2::JobDefinition) -> Checked<()> {
 
 fn check_volume(volume: &mut v2::VolumeMount, earlier: &[v2::VolumeMount], has_image: bool) -> Checked<()> {
     let v2::VolumeMount { name, path, has_data, .. } = volume;
-    check_volume_name("volumes: a name", name)?;
+    volume_name("volumes: a name", name)?;
     require(earlier.iter().all(|it| it.name != *name), &format!("volumes has the name {name} twice"))?;
     require(!*has_data, &format!("volumes.{name}.has_data is set: only the cluster sets that"))?;
 

@@ -2,7 +2,7 @@
 
 use super::{
     LogCommand,
-    field::{Checked, above_zero, at_most, job_id, require},
+    field::{Checked, above_zero, at_most, job_id, require, volume_name},
     validate,
 };
 use crate::{
@@ -11,9 +11,6 @@ use crate::{
     refuse::invalid,
 };
 use quorate_proto::v2;
-
-/// The longest name of a volume, in bytes.
-const VOLUME_NAME_BYTES: usize = 63;
 
 pub(super) fn join(given: &v2::RegisterExecutorRequest) -> Checked<LogCommand> {
     let released = given.released.as_ref().ok_or_else(|| invalid("released is missing".to_owned()))?;
@@ -55,21 +52,5 @@ pub(super) fn delete_volume(given: &v2::DeleteVolumeRequest) -> Checked<LogComma
 
 fn check_volume(id: &v2::VolumeName) -> Checked<()> {
     job_id(&id.job)?;
-    check_volume_name("the volume's name", &id.name)
-}
-
-/// Whether a volume can have this name. It becomes part of a path, and of the name of a variable.
-#[must_use]
-pub fn is_volume_name(name: &str) -> bool {
-    let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_';
-    (1..=VOLUME_NAME_BYTES).contains(&name.len()) && name.bytes().all(is_allowed)
-}
-
-pub(super) fn check_volume_name(field: &str, name: &str) -> Checked<()> {
-    require(
-        is_volume_name(name),
-        &format!(
-            "{field} is \"{name:.80}\": it must have 1 to {VOLUME_NAME_BYTES} lowercase letters, digits or underscores"
-        ),
-    )
+    volume_name("the volume's name", &id.name)
 }

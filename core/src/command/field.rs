@@ -10,6 +10,9 @@ use bytes::Bytes;
 use core::fmt::Display;
 use quorate_proto::v1 as pb;
 
+/// The longest name of a volume, in bytes.
+const VOLUME_NAME_BYTES: usize = 63;
+
 /// A value that has passed its check, or the refusal of its request.
 pub(super) type Checked<T> = Result<T, pb::Refusal>;
 
@@ -115,4 +118,20 @@ pub(super) fn job_id(id: &str) -> Checked<JobId> {
             JobId::LENGTH_MAX
         ))
     })
+}
+
+/// Whether a volume can have this name. It becomes part of a path, and of the name of a variable.
+#[must_use]
+pub fn is_volume_name(name: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_';
+    (1..=VOLUME_NAME_BYTES).contains(&name.len()) && name.bytes().all(is_allowed)
+}
+
+pub(super) fn volume_name(field: &str, name: &str) -> Checked<()> {
+    require(
+        is_volume_name(name),
+        &format!(
+            "{field} is \"{name:.80}\": it must have 1 to {VOLUME_NAME_BYTES} lowercase letters, digits or underscores"
+        ),
+    )
 }

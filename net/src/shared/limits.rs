@@ -294,8 +294,10 @@ pub(crate) const LAST_OUTPUT: Duration = Duration::from_secs(1);
 /// How long the start of an attempt may hold up others: its command may be on a disk that hangs.
 pub(crate) const START_ALONE: Duration = Duration::from_secs(1);
 /// How long a starting executor waits for the guards that have survived its last process.
+#[cfg(not(madsim))]
 pub(crate) const GUARD_HANDOVER: Duration = Duration::from_secs(10);
 /// How much of its newest output a task with `disconnect` keeps while its executor is not running, in bytes.
+#[cfg(not(madsim))]
 pub(crate) const ORPHAN_OUTPUT_BYTES: u64 = 1024 * 1024;
 /// The pause between two writes of the results of batch attempts.
 pub(crate) const RESULTS_PAUSE: Duration = Duration::from_millis(100);

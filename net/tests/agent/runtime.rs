@@ -170,7 +170,10 @@ impl MasterLink for WithTails {
     }
 
     async fn request_added(&self, request: v2::Request, timeout: Duration) -> Option<v2::Reply> {
-        let Some(v2::request::Body::Heartbeat(beat)) = &request.body else { panic!("{request:?}") };
+        // These masters have feature level 10, so they refuse a registration with a durable identity.
+        let Some(v2::request::Body::Heartbeat(beat)) = &request.body else {
+            return self.0.request_added(request, timeout).await;
+        };
         self.0.with(|known| known.level = Some(beat.level));
 
         let reply = self.0.request(request.to_released().unwrap().unwrap(), timeout).await?;

@@ -162,6 +162,26 @@ def test_stopping_an_executor_stops_all_its_tasks_after_starting_their_replaceme
         assert lines("log")[:3] == ["up", "up", "down"] and old not in sleepers(7102)
 
 
+@pytest.mark.parametrize("how", [signal.SIGUSR1, signal.SIGTERM], ids=["restart", "stop"])
+def test_an_executor_that_waits_for_replacements_does_not_drain_its_other_tasks(how):
+    first = {**QUICK, "update": {"order": "start-first", "healthy_for": "100ms"}}
+    with started() as fleet:
+        executor = fleet.agent("a")
+        fleet.apply(id="web", command="exec sleep 7105", **first)
+        fleet.apply(id="free", command="exec sleep 7106", **QUICK, **FREE)
+        fleet.apply(id="db", command="exec sleep 7107", volumes=["data"], abandon_volumes_after="1h", **QUICK)
+        survivors = sleepers(7106)
+        fleet.agent("b")
+
+        executor.process.send_signal(how)
+        assert executor.process.wait() == 0
+        fleet.agent("a")
+        wait_until("the task with the volume is back", lambda: sleepers(7107))
+
+        assert [(it["executor_name"], it["state"]) for it in fleet.json("volume list")["volumes"]] == [("a", "in use")]
+        assert how == signal.SIGTERM or sleepers(7106) == survivors
+
+
 def test_a_copied_data_directory_gets_an_id_of_its_own():
     with started() as fleet:
         fleet.agent("a")
@@ -174,6 +194,7 @@ def test_a_copied_data_directory_gets_an_id_of_its_own():
 
         assert sleepers(7103) == [task]
         assert [it["state"] for it in fleet.json("executor list")["executors"]] == ["ready", "ready"]
+        assert "a" in [it["executor_name"] for it in fleet.json("volume list")["volumes"] if it["state"] == "in use"]
 
 
 def test_an_unready_task_leaves_discovery_holds_an_update_and_stays_alive():

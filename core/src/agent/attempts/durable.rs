@@ -107,6 +107,11 @@ impl Attempts {
         self.all.insert(id, attempt);
     }
 
+    /// Whether any attempt has survived the executor's last process. No log index is known for such an attempt.
+    pub(in crate::agent) fn has_adopted(&self) -> bool {
+        self.all.values().any(|attempt| attempt.is_live() && attempt.index == Index(0))
+    }
+
     /// The attempts that a registration is to keep. Those that have ended for good are forgotten.
     pub(in crate::agent) fn survivors(&mut self, outputs: &mut Outputs) -> Vec<pb::AttemptKey> {
         debug_assert!(self.has_only_survivors(), "an executor registers when all other processes have ended");

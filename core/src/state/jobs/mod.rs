@@ -6,7 +6,7 @@
 //! | module | what it decides |
 //! |---|---|
 //! | `facts`, `compat` | jobs and tasks with typed facts, and how released records encode those |
-//! | `states` | the state machines of jobs, tasks and executors, and what their states mean |
+//! | `states` | the state machines of jobs, tasks, executors and volumes, and what their states mean |
 //! | `slots`, `legacy` | the ledger of slots, and the frozen placer of submitted jobs |
 //! | `tables` | the indexes over all records |
 //! | `lifecycle` | single steps: create, assign, cancel, end, delete; holdovers, readiness and volumes |

@@ -41,7 +41,7 @@ pub(crate) fn run(txn: &mut Txn<'_>) {
         placement::postpone(txn);
     }
     holdovers::stop_useless(txn);
-    shutdown::stop_irreplaceable(txn);
+    shutdown::stop_replaced(txn);
     round::plan(txn);
 }
 

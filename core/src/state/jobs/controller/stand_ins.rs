@@ -32,13 +32,15 @@ pub(crate) fn size(txn: &Txn<'_>, id: &JobId) -> u32 {
 
     let mut wanted = 0;
     let mut is_whole = true;
-    for (_, task) in tables.jobs.tasks(id, 0).take(tasks as usize) {
+    for (key, task) in tables.jobs.tasks(id, 0).take(tasks as usize) {
         if task.executor != 0 && (task.version != job.progress().version || task.epoch < restarted_at) {
             mark::reach(CodePath::StandInForUpdate);
             return tasks + most;
         }
 
-        if tables.fleet.get(ExecutorId(task.executor)).is_some_and(is_emptied) {
+        if tables.fleet.get(ExecutorId(task.executor)).is_some_and(is_emptied)
+            || tables.awaits_surge_task(key, task)
+        {
             mark::reach(CodePath::StandInForDrain);
             wanted = 1;
         }

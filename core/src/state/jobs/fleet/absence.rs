@@ -111,7 +111,7 @@ pub(super) fn resume_holdovers(txn: &mut Txn<'_>, id: ExecutorId) {
 }
 
 /// Gives a holdover its task back, if the task still waits and the attempt could be placed there now.
-pub(super) fn resume_holdover(txn: &mut Txn<'_>, key: &TaskKey, id: ExecutorId) -> bool {
+fn resume_holdover(txn: &mut Txn<'_>, key: &TaskKey, id: ExecutorId) -> bool {
     let tables = txn.tables();
     let Some(holdover) = tables.holdovers.get(key, id).filter(|it| it.until_ms != 0) else { return false };
     let Some(current) = tables.jobs.demand(&key.job) else { return false };

@@ -2,7 +2,7 @@
 //! failure, and nothing is placed on such an executor for a while, which doubles for as long as the problem lasts.
 
 use crate::{
-    level::V2_LEVEL,
+    level::{IDENTITY_LEVEL, V2_LEVEL},
     limits::ASIDE_MS,
     mark::{self, CodePath},
     state::jobs::tables::Txn,
@@ -42,8 +42,12 @@ pub(super) fn close(txn: &mut Txn<'_>, id: ExecutorId, why: &str) {
 
 /// Whether the reason to [`close`] an executor holds.
 pub(super) fn is_deaf(txn: &Txn<'_>, id: ExecutorId) -> bool {
+    txn.level() >= V2_LEVEL && (is_away(txn, id) || txn.tables().fleet.successor(id).is_some())
+}
+
+fn is_away(txn: &Txn<'_>, id: ExecutorId) -> bool {
     let fleet = &txn.tables().fleet;
-    txn.level() >= V2_LEVEL && (fleet.absences.contains_key(&id) || fleet.successor(id).is_some())
+    fleet.absences.contains_key(&id) || fleet.shutting_down.contains(&id)
 }
 
 /// Undoes [`close`]. An executor that has failed to start tasks gets the shortest rest.
@@ -64,7 +68,9 @@ pub(super) fn close_predecessors(txn: &mut Txn<'_>, id: ExecutorId) {
 
 /// An executor that has outlived its successor is alive: the later registration was a late copy of an old request.
 pub(super) fn open_predecessor(txn: &mut Txn<'_>, id: ExecutorId) {
-    if let Some(former) = predecessors(txn, id).pop().filter(|_| txn.tables().fleet.successor(id).is_none()) {
+    if let Some(former) = predecessors(txn, id).pop().filter(|_| txn.tables().fleet.successor(id).is_none())
+        && !(txn.level() >= IDENTITY_LEVEL && is_away(txn, former))
+    {
         open(txn, former);
     }
 }

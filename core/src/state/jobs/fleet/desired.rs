@@ -1,6 +1,6 @@
 //! The attempts that an executor is to run.
 
-use super::moving;
+use super::{moving, results};
 use crate::{
     limits::{HEARTBEAT_SPECIFICATIONS, PAIR_VALUE_BYTES, REQUEST_BYTES, piece},
     mark::{self, CodePath},
@@ -58,12 +58,23 @@ pub(crate) fn set(
     }
 
     desired.extend(ending(tables, executor, reports));
-    desired.extend(tables.holdovers.on(executor).map(|(key, holdover)| pb::DesiredAttempt {
-        attempt: Some(pb::AttemptKey { job: key.job.to_string(), number: key.number, epoch: holdover.epoch }),
-        stop: holdover.until_ms == 0,
-        specification: None,
-    }));
+    desired.extend(given_up(tables, executor, reports));
     desired
+}
+
+/// The attempts that have lost their tasks and are still of use: holdovers, and results that the log does not have yet.
+fn given_up(tables: &Tables, executor: ExecutorId, reports: &[pb::AttemptReport]) -> Vec<pb::DesiredAttempt> {
+    let named = |attempt, stop| pb::DesiredAttempt { attempt: Some(attempt), stop, specification: None };
+
+    let mut all = Vec::from_iter(tables.holdovers.on(executor).map(|(key, holdover)| {
+        let attempt = pb::AttemptKey { job: key.job.to_string(), number: key.number, epoch: holdover.epoch };
+        named(attempt, holdover.until_ms == 0)
+    }));
+    for report in reports.iter().filter(|report| results::is_late(tables, executor, report)) {
+        let is_new = all.iter().all(|holdover| holdover.attempt != report.attempt);
+        all.extend(report.attempt.clone().filter(|_| is_new).map(|attempt| named(attempt, true)));
+    }
+    all
 }
 
 /// The attempts of ended jobs whose end the executor has yet to report. An executor reports only the attempts that its desired

@@ -12,6 +12,7 @@ use crate::{
     state::{
         RecordId,
         jobs::{
+            lifecycle::resources,
             states::executor::Event,
             tables::{Txn, executors::without_operators, machine::Machine},
         },
@@ -32,8 +33,12 @@ pub(crate) fn drain(
     let level = txn.level();
     let machine = match take_lost(txn, id, drain).or_else(|| txn.tables().fleet.drained(id).cloned()) {
         Some(away) => away,
-        None => away(txn, find(txn, id)?.as_ref()),
+        None => away(find(txn, id)?.as_ref()),
     };
+
+    if drain == ExecutorDrain::Leaving {
+        resources::lose_with_directory(txn, machine.directory);
+    }
 
     // One machine may be registered several times: after a restart, its old registration stays until that lease expires.
     let fleet = &txn.tables().fleet;
@@ -49,16 +54,6 @@ pub(crate) fn drain(
     }
 
     for mut executor in registrations(txn, &machine) {
-        // An executor that is shutting down keeps moving its tasks.
-        let id = ExecutorId(executor.id);
-        if txn.tables().fleet.shutting_down.contains(&id) {
-            txn.edit(&id, |identity: &mut v2::ExecutorIdentity| identity.operator_drain = Some(drain.into()));
-            if matches!(drain, ExecutorDrain::Unspecified | ExecutorDrain::Closed) {
-                txn.edit(&id, |executor: &mut pb::Executor| executor.set_drain(ExecutorDrain::Moving));
-                continue;
-            }
-        }
-
         executor.set_drain(drain);
         executor.drain_deadline_ms = if is_undrain { 0 } else { txn.time.plus_ms(deadline_ms).0.max(1) };
         if is_undrain && !aside::is_deaf(txn, ExecutorId(executor.id)) {
@@ -94,19 +89,19 @@ fn registrations(txn: &Txn<'_>, machine: &pb::DrainedExecutor) -> Vec<pb::Execut
     likely.retain(|&executor| {
         let is_twin = txn.level() < V2_LEVEL || Machine::from(executor).is_twin(machine.into());
         (fleet.has_identity(executor) && executor.directory == machine.directory)
-            || (is_twin && is_same(txn.level(), &away(txn, executor), machine))
+            || (is_twin && is_same(txn.level(), &away(executor), machine))
     });
     likely.into_iter().cloned().collect()
 }
 
 /// The record that remembers an executor's drain while the executor is away.
-fn away(txn: &Txn<'_>, executor: &pb::Executor) -> pb::DrainedExecutor {
+fn away(executor: &pb::Executor) -> pb::DrainedExecutor {
     pb::DrainedExecutor {
         executor: executor.id,
         name: executor.name.clone(),
         address: executor.address.clone(),
         directory: executor.directory,
-        drain: txn.tables().fleet.operator_drain(executor),
+        drain: executor.drain,
     }
 }
 
@@ -146,9 +141,7 @@ pub(crate) fn remove_empty(txn: &mut Txn<'_>) {
 /// Keeps the drain of an executor that is about to be deleted, unless the machine has registered again already.
 pub(crate) fn remember_drain(txn: &mut Txn<'_>, id: ExecutorId) {
     let fleet = &txn.tables().fleet;
-    let Some(gone) = fleet.get(id).filter(|executor| executor.drain != 0).map(|it| away(txn, it)) else {
-        return;
-    };
+    let Some(gone) = fleet.get(id).filter(|executor| executor.drain != 0).map(away) else { return };
     if registrations(txn, &gone).iter().any(|executor| executor.id != id.0) {
         mark::reach(CodePath::DrainBackBefore);
         return;
@@ -183,9 +176,12 @@ pub(crate) fn restore_drain(
 
     let fleet = &txn.tables().fleet;
     // The executor's previous registration may not have expired yet.
-    let here = fleet.draining().map(|executor| away(txn, executor)).filter(|it| it.drain != 0);
+    let here = fleet.draining().map(away);
+    // A running process keeps its name, so another name belongs to a copy of its directory.
+    let may_be_own = |known: &pb::DrainedExecutor| request.ended_executor == 0 || known.name == request.name;
     let known = fleet.all_drained().cloned().chain(here).filter(|known| {
-        (has_identity && known.directory == returning.directory) || is_same(txn.level(), known, &returning)
+        (has_identity && known.directory == returning.directory && may_be_own(known))
+            || is_same(txn.level(), known, &returning)
     });
     let Some(known) = known.max_by_key(|known| known.executor) else { return Ok(ExecutorDrain::Unspecified) };
 

@@ -31,7 +31,10 @@ impl Tables {
         if !identity::copies(self, executor, ExecutorId(report.rival)).is_empty() {
             news.rival = report.rival;
         }
-        news.shutting_down = report.shutting_down && identity.operator_drain.is_none();
+        // A restart can turn into a stop, but a delayed heartbeat must not reverse that.
+        if report.shutdown() > identity.shutdown() {
+            news.set_shutdown(report.shutdown());
+        }
 
         let changes = report.readiness.iter().filter(|it| readiness::changed_by(self, id, it).is_some());
         news.readiness.extend(changes.take(HEARTBEAT_REPORTS).map(|it| {
@@ -88,8 +91,8 @@ pub(crate) fn apply(
     };
 
     identity::separate_copies(txn, &executor, ExecutorId(report.rival));
-    if report.shutting_down && identity.operator_drain.is_none() {
-        shutdown::begin_drain(txn, id);
+    if report.shutdown() > identity.shutdown() {
+        shutdown::begin(txn, id, report.shutdown());
     }
     for change in report.readiness {
         readiness::apply(txn, id, change);

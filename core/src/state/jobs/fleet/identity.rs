@@ -25,7 +25,8 @@ const DIRECTORY_BITS: u32 = 48;
 /// the last known registration of that directory, or 0 if only its volumes are known.
 pub(super) fn empty_copy_of(tables: &Tables, request: &v2::RegisterExecutorRequest) -> Option<u64> {
     let new = request.released.as_ref()?;
-    if !(request.results.is_empty() && request.running.is_empty() && request.volumes.is_empty()) {
+    let has_work = !(request.results.is_empty() && request.running.is_empty());
+    if has_work || request.has_files || !request.volumes.is_empty() {
         return None;
     }
 
@@ -43,6 +44,17 @@ pub(super) fn empty_copy_of(tables: &Tables, request: &v2::RegisterExecutorReque
     let is_known =
         known.iter().any(|(_, name, address)| **name == new.name || *address == Some(&new.address));
     known.first().filter(|_| !is_known).map(|(id, ..)| *id)
+}
+
+/// The id that a running executor was given as a copy, if it registers again before it has heard of that.
+pub(super) fn unheard_directory(tables: &Tables, new: &pb::RegisterExecutorRequest) -> Option<u64> {
+    let ended = ExecutorId(new.ended_executor);
+    let registered = tables.fleet.get(ended).map(|it| (&it.name, &it.address, it.directory));
+    let (name, address, directory) = registered
+        .or_else(|| tables.fleet.lost.get(&ended).map(|it| (&it.name, &it.address, it.directory)))?;
+
+    ((name, address) == (&new.name, &new.address) && ![0, new.directory].contains(&directory))
+        .then_some(directory)
 }
 
 /// An id for the data directory of a copy. The incarnation is random, and the index makes the id unique even if an

@@ -34,7 +34,12 @@ fn is_back(txn: &Txn<'_>, lost: &pb::Executor) -> bool {
     if let Some(identity) = fleet.identities.get(&ExecutorId(lost.id)) {
         // A delayed request of an earlier process looks like a copy that has the original's name.
         let original = fleet.get(ExecutorId(identity.copy_of));
-        return fleet.twins(lost).next().is_some() || original.is_some_and(|it| it.name == lost.name);
+        // A copy gets yet another id if it restarts before it has heard of the first.
+        let mut newest =
+            fleet.executors.values().rev().take(if identity.copy_of == 0 { 0 } else { LOST_EXECUTORS });
+        return fleet.twins(lost).next().is_some()
+            || original.is_some_and(|it| it.name == lost.name)
+            || newest.any(|it| it.id > lost.id && (&it.name, &it.address) == (&lost.name, &lost.address));
     }
     if lost.directory == 0 {
         // No index finds it then, but a new registration is among the last.

@@ -12,12 +12,13 @@ pub(crate) mod levels;
 pub(crate) mod lost;
 pub(crate) mod moving;
 pub(crate) mod report;
+mod results;
 pub(crate) mod returns;
 pub(crate) mod shunning;
 pub(crate) mod shutdown;
 
 use super::{
-    lifecycle::{holdovers, reservations, resources},
+    lifecycle::{holdovers, reservations, resources, volumes},
     states::{
         executor::{Effect, Event, Expiry, Liveness, transition},
         task::Ending,
@@ -166,7 +167,9 @@ fn carry_out(txn: &mut Txn<'_>, id: ExecutorId, next: Liveness, effect: Effect) 
         }
         Effect::EndAbsence => {
             txn.delete::<v2::ExecutorAbsence>(&id);
-            aside::open(txn, id);
+            if !txn.tables().fleet.shutting_down.contains(&id) {
+                aside::open(txn, id);
+            }
             absence::resume_holdovers(txn, id);
             for key in Vec::from_iter(txn.tables().jobs.slots.held(id).cloned()) {
                 txn.mark_dirty(key.job);
@@ -199,7 +202,6 @@ fn fail_over(txn: &mut Txn<'_>, id: ExecutorId, ending: Ending) {
     reservations::release_on(txn, id);
     holdovers::release_on(txn, id);
     room::release_on(txn, id);
-    shutdown::end_drain(txn, id);
     aside::open_predecessor(txn, id);
     if lost {
         lost::list(txn, id);
@@ -209,7 +211,9 @@ fn fail_over(txn: &mut Txn<'_>, id: ExecutorId, ending: Ending) {
 
     let executor = txn.tables().fleet.get(id).cloned().expect("only a registered executor fails over");
     if txn.tables().fleet.has_identity(&executor) {
-        resources::strand(txn, &executor);
+        if !executor.removing && executor.drain() != pb::ExecutorDrain::Leaving {
+            resources::strand(txn, &executor);
+        }
         txn.delete::<v2::ExecutorIdentity>(&id);
     }
     txn.delete::<pb::Executor>(&id);
@@ -218,6 +222,7 @@ fn fail_over(txn: &mut Txn<'_>, id: ExecutorId, ending: Ending) {
     // The next registration of the directory owns it now, so tasks may be waiting for that one.
     if let Some(heir) = txn.tables().fleet.owner(executor.directory).map(|heir| ExecutorId(heir.id)) {
         txn.mark_freed(heir);
+        volumes::name_executor(txn, heir);
     }
     resources::inherit(txn, executor.directory);
 }
@@ -225,7 +230,7 @@ fn fail_over(txn: &mut Txn<'_>, id: ExecutorId, ending: Ending) {
 /// Forgets identities and all that depends on them, because the feature level is lowered to one without them.
 pub(crate) fn forget_identities(txn: &mut Txn<'_>) {
     for id in Vec::from_iter(txn.tables().fleet.identities.keys().copied()) {
-        shutdown::end_drain(txn, id);
+        shutdown::end(txn, id);
         txn.delete::<v2::ExecutorIdentity>(&id);
     }
     for id in Vec::from_iter(txn.tables().holdovers.all.keys().cloned()) {

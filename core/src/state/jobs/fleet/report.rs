@@ -1,6 +1,6 @@
 //! Executors' reports on the attempts that they hold.
 
-use super::{absence, attempts};
+use super::{attempts, results};
 use crate::{
     limits::REQUEST_BYTES,
     mark::{self, CodePath},
@@ -22,19 +22,18 @@ pub(crate) fn apply(
     incarnation: Incarnation,
     reports: Vec<pb::AttemptReport>,
 ) -> bool {
-    let executor = txn.tables().fleet.get(id);
-    if executor.is_none_or(|executor| executor.incarnation != incarnation.0) {
-        return false;
-    }
+    let executor = txn.tables().fleet.get(id).filter(|executor| executor.incarnation == incarnation.0);
+    let Some(directory) = executor.map(|executor| executor.directory) else { return false };
 
     for report in reports {
+        if results::is_late(txn.tables(), id, &report) {
+            results::accept(txn, directory, &report);
+            continue;
+        }
         if let Some(key) = ended_holdover(txn.tables(), id, &report) {
-            // The end may be the result of a batch task that nobody has run since.
-            if !absence::resume_holdover(txn, &key, id) {
-                holdovers::release(txn, &(key, id));
-                placement::postpone(txn);
-                continue;
-            }
+            holdovers::release(txn, &(key, id));
+            placement::postpone(txn);
+            continue;
         }
         if let Some(key) = reservations::ended_by(txn.tables(), id, &report) {
             reservations::release(txn, &key);
@@ -69,6 +68,7 @@ pub(crate) fn news(tables: &Tables, id: ExecutorId, reports: &[pb::AttemptReport
     let new = reports.iter().filter(|report| {
         changes(tables, id, report).or_else(|| reservations::ended_by(tables, id, report)).is_some()
             || ended_holdover(tables, id, report).is_some()
+            || results::is_late(tables, id, report)
     });
     new.take_while(fits).cloned().collect()
 }

@@ -9,28 +9,23 @@
 //! The executor also inherits the persisted local resources of its data directory. All of this precedes placement, so
 //! no task is started whose result the executor has brought.
 
-use super::{attempts, handle, identity, levels, shutdown};
+use super::{attempts, handle, identity, levels, results, shutdown};
 use crate::{
     mark::{self, CodePath},
     refuse::stale,
     state::{
         feature::Outcome,
         jobs::{
-            facts::Task,
-            lifecycle::{
-                holdovers, reservations, resources,
-                task::{self, End, Resumed},
-                volumes,
-            },
+            lifecycle::{holdovers, reservations, resources, volumes},
             placement::{room, search::mismatch},
-            states::{executor::Event, is_active, is_batch, is_held, task::Ending},
+            states::{executor::Event, task::Ending},
             tables::{Tables, Txn, demand::Demand, hosts::Host},
         },
     },
     trace::ClusterEvent,
     types::{ExecutorId, JobId, LeaseId, TaskKey},
 };
-use pb::{AttemptEnd, AttemptPhase, TaskState, client_reply::Body, lease::Holder};
+use pb::{client_reply::Body, lease::Holder};
 use quorate_proto::{message, v1 as pb, v2};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -44,14 +39,18 @@ pub(crate) fn join(
     grace_ms: u64,
 ) -> Outcome {
     let mut registration = request.released.clone().unwrap_or_default();
-    let copy_of = identity::empty_copy_of(txn.tables(), &request);
-    if copy_of.is_some() {
+    let unheard =
+        identity::unheard_directory(txn.tables(), &registration).filter(|_| request.running.is_empty());
+    let copy_of = identity::empty_copy_of(txn.tables(), &request).filter(|_| unheard.is_none());
+    if let Some(directory) = unheard {
+        registration.directory = directory;
+    } else if copy_of.is_some() {
         registration.directory = identity::new_directory(txn, registration.incarnation);
     }
     let directory = registration.directory;
 
     for result in &request.results {
-        accept_result(txn, &registration, result);
+        results::accept(txn, directory, result);
     }
 
     let mut identity = message!(v2::ExecutorIdentity {
@@ -80,56 +79,6 @@ pub(crate) fn join(
 
 fn task_key(attempt: &pb::AttemptKey) -> Option<TaskKey> {
     Some(TaskKey { job: JobId::parse(&attempt.job)?, number: attempt.number })
-}
-
-/// Applies the result of a batch attempt that has run in the data directory of a registering executor.
-fn accept_result(txn: &mut Txn<'_>, registration: &pb::RegisterExecutorRequest, report: &pb::AttemptReport) {
-    let Some((attempt, key)) = report.attempt.as_ref().and_then(|it| Some((it, task_key(it)?))) else {
-        return;
-    };
-    let Some(task) = awaits_result(txn.tables(), registration, &key, attempt.epoch) else {
-        return mark::reach(CodePath::ResultTooLate);
-    };
-    if report.phase() != AttemptPhase::Ended || matches!(report.end(), AttemptEnd::Stopped | AttemptEnd::Lost)
-    {
-        return;
-    }
-
-    if is_held(task.state()) {
-        mark::reach(CodePath::ResultOfHeldAttempt);
-    } else {
-        // The attempt gets its task back only for as long as it takes to end it.
-        mark::reach(CodePath::ResultOfLostAttempt);
-        let executor = ExecutorId(task.last_executor);
-        let was_online = task.attempts.last().is_some_and(|it| it.online_wall_ms != 0);
-        let online_since_ms = if was_online { txn.time.0.max(1) } else { 0 };
-        let resumed = Resumed { executor, epoch: task.epoch, version: task.version, online_since_ms };
-
-        if txn.tables().holdovers.get(&key, executor).is_some() {
-            holdovers::release(txn, &(key.clone(), executor));
-        }
-        task::resume(txn, &key, resumed);
-    }
-    attempts::ended(txn, &key, End { end: report.end(), code: report.code, message: report.message.clone() });
-}
-
-/// The batch task whose newest attempt has this epoch, ran in the executor's data directory, and has no known end.
-fn awaits_result<'a>(
-    tables: &'a Tables,
-    registration: &pb::RegisterExecutorRequest,
-    key: &TaskKey,
-    epoch: u64,
-) -> Option<&'a Task> {
-    let job = tables.jobs.job(&key.job).filter(|job| is_batch(job))?;
-    let task = tables.jobs.task(key).filter(|task| task.epoch == epoch)?;
-    let attempt = task.attempts.last().filter(|attempt| attempt.epoch == epoch)?;
-
-    // An attempt from feature level 1, or from before a copy got its own id, has another directory in its record.
-    let current = tables.fleet.get(ExecutorId(attempt.executor)).map(|it| it.directory);
-    let has_run_there = [Some(attempt.directory), current].contains(&Some(registration.directory));
-    let was_lost =
-        task.state() == TaskState::Pending && task.last_end() == AttemptEnd::Lost && is_active(job);
-    (has_run_there && (is_held(task.state()) || was_lost)).then_some(task)
 }
 
 /// The registration that a restarted executor would take over: it has one of the surviving attempts.
@@ -173,7 +122,7 @@ fn take_over(
     for key in Vec::from_iter(dead.map(|(key, _)| key.clone())) {
         holdovers::release(txn, &(key, id));
     }
-    shutdown::end_drain(txn, id);
+    shutdown::end(txn, id);
     handle(txn, id, Event::Heartbeat);
 
     let old = txn.tables().fleet.get(id).cloned().expect("the former registration was just found");

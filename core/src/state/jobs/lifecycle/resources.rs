@@ -47,6 +47,13 @@ pub(crate) fn strand(txn: &mut Txn<'_>, executor: &pb::Executor) {
     }
 }
 
+/// Forgets the stranded resources of an executor that an operator has removed. Such an executor deletes its files.
+pub(crate) fn lose_with_directory(txn: &mut Txn<'_>, directory: u64) {
+    for serial in txn.tables().resources.stranded_by(StrandedBy::Directory(directory)) {
+        txn.delete::<v2::StrandedResource>(&serial);
+    }
+}
+
 /// Gives the stranded resources of a data directory to the registration that owns it, if it is registered.
 pub(crate) fn inherit(txn: &mut Txn<'_>, directory: u64) {
     let tables = txn.tables();

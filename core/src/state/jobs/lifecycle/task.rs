@@ -110,6 +110,9 @@ pub(crate) fn resume(txn: &mut Txn<'_>, key: &TaskKey, resumed: Resumed) {
     } else {
         // The task of a system job was deleted while its executor was away.
         history::placed(txn.tables(), &txn.stamp(), &mut task, "it has kept running".to_owned());
+        if let Some(attempt) = task.attempts.last_mut().filter(|_| resumed.online_since_ms != 0) {
+            attempt.online_wall_ms = attempt.placed_wall_ms;
+        }
     }
 
     let has_check =

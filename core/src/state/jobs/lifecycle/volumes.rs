@@ -9,7 +9,10 @@ use crate::{
     state::jobs::{
         facts::Specification,
         lifecycle::progress::edit,
-        states::{may_run, shortened},
+        states::{
+            may_run, shortened,
+            volume::{self as machine, Effect, Event},
+        },
         tables::{
             Tables, Txn,
             reservations::keys_of,
@@ -42,11 +45,31 @@ pub(crate) fn has_room(tables: &Tables, id: &JobId, wanted: &Specification) -> R
     Ok(())
 }
 
+/// Passes an event to the state machine of a volume, and carries out its decision.
+fn handle(txn: &mut Txn<'_>, id: &VolumeId, event: Event) {
+    let Some(mut volume) = txn.tables().volumes.all.get(id).map(|it| it.as_ref().clone()) else { return };
+
+    match machine::apply(&mut volume, event) {
+        Effect::Ignore => return,
+        Effect::Delete => return txn.delete::<v2::Volume>(id),
+        Effect::Update => {}
+        Effect::OrderDeletion => {
+            volume.deletion = txn.index.0;
+            volume.failure.clear();
+        }
+    }
+    volume.awaited_since_ms = 0;
+    txn.edit(id, |stored: &mut v2::Volume| *stored = volume);
+}
+
 /// Records the volumes of a task that has just been given to an executor, and abandons those on other machines.
 pub(crate) fn attach(txn: &mut Txn<'_>, key: &TaskKey) {
     let tables = txn.tables();
     let Some(task) = tables.jobs.task(key) else { return };
-    let Some(demand) = tables.jobs.demand_of(key, task).filter(|it| !it.volumes().is_empty()) else { return };
+    let Some(demand) = tables.jobs.demand_of(key, task).filter(|it| !it.volumes().is_empty()) else {
+        // A version without volumes ends the wait for those of an earlier version.
+        return end_wait(txn, key);
+    };
     let Some(executor) = tables.fleet.get(ExecutorId(task.executor)).cloned() else { return };
 
     let owner = volume_owner(key, demand);
@@ -64,12 +87,17 @@ pub(crate) fn attach(txn: &mut Txn<'_>, key: &TaskKey) {
 
     // Volumes that only earlier versions name stay with the task too.
     let there = txn.tables().volumes.of_task_in(&owner, executor.directory);
-    let there = there.filter(|volume| volume.state() != VolumeState::Deleting);
     for id in Vec::from_iter(there.filter_map(|volume| volume_id(volume.id.as_ref(), volume.directory))) {
-        txn.edit(&id, |volume: &mut v2::Volume| {
-            volume.set_state(VolumeState::Attached);
-            volume.awaited_since_ms = 0;
-        });
+        handle(txn, &id, Event::TaskPlaced);
+    }
+}
+
+fn end_wait(txn: &mut Txn<'_>, key: &TaskKey) {
+    if txn.tables().volumes.all.is_empty() {
+        return;
+    }
+    for id in Vec::from_iter(txn.tables().volumes.attached(key).map(|(id, _)| id.clone())) {
+        txn.edit(&id, |volume: &mut v2::Volume| volume.awaited_since_ms = 0);
     }
 }
 
@@ -81,7 +109,7 @@ fn new_volume(txn: &Txn<'_>, (task, directory, name): &VolumeId, executor_name: 
         executor_name: executor_name.to_owned(),
         created_wall_ms: txn.wall_ms,
     });
-    volume.set_state(VolumeState::Attached);
+    machine::begin(&mut volume);
     volume
 }
 
@@ -95,10 +123,7 @@ fn abandon(txn: &mut Txn<'_>, key: &TaskKey, kept: Option<u64>) {
     let event = format!("task {} has abandoned its volumes on executor {executor}", key.number);
     edit(txn, &key.job, Some(event), |_| {});
     for (id, _) in attached {
-        txn.edit(&id, |volume: &mut v2::Volume| {
-            volume.set_state(VolumeState::Abandoned);
-            volume.awaited_since_ms = 0;
-        });
+        handle(txn, &id, Event::TaskLeft);
     }
 }
 
@@ -163,12 +188,21 @@ pub(crate) fn abandon_overdue(txn: &mut Txn<'_>, id: &JobId) -> Waits {
     waits
 }
 
+/// Notes the name of an executor in the volumes of its data directory, if it owns that. Otherwise it may be a copy.
+pub(crate) fn name_executor(txn: &mut Txn<'_>, executor: ExecutorId) {
+    let fleet = &txn.tables().fleet;
+    let owner = fleet.get(executor).and_then(|it| fleet.owner(it.directory));
+    let Some(owner) = owner.filter(|owner| owner.id == executor.0).cloned() else { return };
+
+    for id in Vec::from_iter(txn.tables().volumes.in_directory(owner.directory).map(|(id, _)| id.clone())) {
+        txn.edit(&id, |volume: &mut v2::Volume| volume.executor_name.clone_from(&owner.name));
+    }
+}
+
 /// Records the volumes that a registering executor has and that the cluster does not know, for example after a restore.
 pub(crate) fn discover(txn: &mut Txn<'_>, executor: ExecutorId, reported: &[v2::VolumeName]) {
     let Some(record) = txn.tables().fleet.get(executor).cloned() else { return };
-    for id in Vec::from_iter(txn.tables().volumes.in_directory(record.directory).map(|(id, _)| id.clone())) {
-        txn.edit(&id, |volume: &mut v2::Volume| volume.executor_name.clone_from(&record.name));
-    }
+    name_executor(txn, executor);
 
     for id in reported.iter().filter_map(|name| volume_id(Some(name), record.directory)) {
         let tables = txn.tables();
@@ -188,10 +222,13 @@ pub(crate) fn discover(txn: &mut Txn<'_>, executor: ExecutorId, reported: &[v2::
 
         let mut volume = new_volume(txn, &id, &record.name);
         volume.has_data = true;
-        if !is_attached {
-            volume.set_state(VolumeState::Abandoned);
-        }
         txn.put(&id, volume);
+        if !is_attached {
+            handle(txn, &id, Event::TaskLeft);
+        } else if txn.tables().jobs.demand(&id.0.job).is_some() {
+            // Its task may begin to wait for it.
+            txn.mark_dirty(id.0.job);
+        }
     }
 }
 
@@ -224,25 +261,14 @@ pub(crate) fn delete(txn: &mut Txn<'_>, request: &v2::DeleteVolumeRequest) -> Re
             name.job
         )));
     }
-    if request.forget {
-        if let Some(owner) = tables.fleet.owner(request.directory) {
-            return Err(precondition(format!(
-                "{shown} is on executor {}, which is registered: delete the volume instead of forgetting it",
-                owner.id
-            )));
-        }
-        txn.delete::<v2::Volume>(&id);
-        return Ok(());
+    if let Some(owner) = tables.fleet.owner(request.directory).filter(|_| request.forget) {
+        return Err(precondition(format!(
+            "{shown} is on executor {}, which is registered: delete the volume instead of forgetting it",
+            owner.id
+        )));
     }
 
-    // A repeated request has a new index, so the executor tries again after a failure.
-    let index = txn.index.0;
-    txn.edit(&id, |volume: &mut v2::Volume| {
-        volume.set_state(VolumeState::Deleting);
-        volume.deletion = index;
-        volume.awaited_since_ms = 0;
-        volume.failure.clear();
-    });
+    handle(txn, &id, if request.forget { Event::Forgotten } else { Event::DeletionRequested });
     Ok(())
 }
 
@@ -265,6 +291,6 @@ pub(crate) fn deleted(txn: &mut Txn<'_>, directory: u64, report: v2::VolumeDelet
     }
 
     mark::reach(CodePath::VolumeDeleted);
-    txn.delete::<v2::Volume>(&id);
+    handle(txn, &id, Event::DataDeleted);
     true
 }

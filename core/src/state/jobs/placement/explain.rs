@@ -45,6 +45,9 @@ pub(crate) fn why_not(tables: &Tables, demand: &Demand, task: &TaskKey) -> Strin
         let Some(owner) = tables.fleet.owner(*directory) else {
             return format!("{place}, which is not registered");
         };
+        if tables.fleet.absences.contains_key(&ExecutorId(owner.id)) {
+            return format!("{place}, which is cut off");
+        }
         return reason(&search, owner)
             .map_or_else(|| SOON.to_owned(), |why| format!("{place}, which does not fit: {why}"));
     }

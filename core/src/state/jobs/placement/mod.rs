@@ -185,7 +185,8 @@ pub(crate) fn has_own_ties(tables: &Tables, key: &TaskKey, demand: &Demand) -> b
 /// `first_port`, by its volumes or a holdover, or as a JobMaster.
 fn is_kept_out_alone(txn: &Txn<'_>, key: &TaskKey, demand: &Demand) -> bool {
     let tables = txn.tables();
-    if has_own_ties(tables, key, demand) {
+    // The agenda has each task of a system job by itself.
+    if !demand.is_system && has_own_ties(tables, key, demand) {
         return projects::exceeded(tables, demand).is_none();
     }
 

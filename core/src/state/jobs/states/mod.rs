@@ -1,4 +1,4 @@
-//! The state machines of jobs, tasks and executors, and the questions that one record answers by itself.
+//! The state machines of jobs, tasks, executors and volumes, and the questions that one record answers by itself.
 //!
 //! Each machine is a pure function, `transition`, from a state and an event to the next state and an effect.
 //! `lifecycle` and `fleet` raise the events and carry out the effects. `docs/internals/state-machines.md` has
@@ -9,6 +9,7 @@ pub(crate) mod job;
 pub(crate) mod task;
 #[cfg(test)]
 mod tests;
+pub(crate) mod volume;
 
 use super::facts::Task;
 use crate::{

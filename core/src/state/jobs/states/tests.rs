@@ -1,16 +1,17 @@
-//! The transition tables of jobs, tasks and executors.
+//! The transition tables of jobs, tasks, executors and volumes.
 
 use super::{
     executor::{self, Expiry, Liveness},
     job::{self, CancelStep, Work},
     task::{self, Ending, Failures, FollowUp, RetryState},
+    volume,
 };
 use crate::{
     state::tests::transitions::Machine,
     types::{JobId, TaskKey},
 };
 use pb::{JobState, TaskState};
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2::VolumeState};
 
 #[test]
 fn a_job_follows_its_table_and_diagram() {
@@ -144,11 +145,38 @@ fn an_executor_follows_its_table_and_diagram() {
         ("disconnected", LeaseExpired(survivor()), &[Live, Absent], Absent, RecordAbsence(survivor())),
         ("disconnected", LeaseExpired(holdover()), &[Live, Absent], Absent, RecordAbsence(holdover())),
         ("disconnected", LeaseExpired(survivor()), removed, AbsentRemoving, RecordAbsence(survivor())),
+        ("disconnected", LeaseExpired(holdover()), removed, AbsentRemoving, RecordAbsence(holdover())),
         ("heartbeat", Heartbeat, &[Absent], Live, EndAbsence),
         ("heartbeat", Heartbeat, &[AbsentRemoving], Removing, EndAbsence),
         ("downgrade", LevelForgotten, &[Absent], Live, EndAbsence),
         ("downgrade", LevelForgotten, &[AbsentRemoving], Removing, EndAbsence),
         ("removed", Removed, &[Live], Removing, RejectHeartbeats),
         ("removed", Removed, &[Absent], AbsentRemoving, RejectHeartbeats),
+    ]);
+}
+
+#[test]
+fn a_volume_follows_its_table_and_diagram() {
+    use VolumeState::{Abandoned, Attached, Deleting};
+    use volume::{Effect::*, Event::*};
+
+    let kept = &[Attached, Abandoned];
+    let machine = Machine {
+        source: include_str!("volume.rs"),
+        initial: volume::INITIAL,
+        states: &[Attached, Abandoned, Deleting],
+        transition: volume::transition,
+        is_possible: volume::is_possible,
+        ignore: Ignore,
+        delete: Some(Delete),
+    };
+    machine.check(&[
+        ("task placed", TaskPlaced, kept, Attached, Update),
+        ("task left", TaskLeft, kept, Abandoned, Update),
+        ("deletion requested", DeletionRequested, &[Attached, Abandoned, Deleting], Deleting, OrderDeletion),
+        ("data deleted", DataDeleted, &[Deleting], Deleting, Delete),
+        ("forgotten", Forgotten, &[Attached], Attached, Delete),
+        ("forgotten", Forgotten, &[Abandoned], Abandoned, Delete),
+        ("forgotten", Forgotten, &[Deleting], Deleting, Delete),
     ]);
 }

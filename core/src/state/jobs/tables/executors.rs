@@ -36,7 +36,7 @@ pub(crate) struct Table {
     pub(crate) lost_until: BoxedSet<(ClusterTime, ExecutorId)>,
     /// The registrations whose data directory is their identity.
     pub(crate) identities: BoxedMap<ExecutorId, Arc<v2::ExecutorIdentity>>,
-    /// The executors that have drained themselves in order to shut down.
+    /// The executors that have said that they are shutting down.
     pub(crate) shutting_down: BoxedSet<ExecutorId>,
 }
 
@@ -92,14 +92,6 @@ impl Table {
 
     pub(crate) fn has_identity(&self, executor: &pb::Executor) -> bool {
         self.identities.contains_key(&ExecutorId(executor.id))
-    }
-
-    /// The drain that an operator has ordered for an executor, which may also have drained itself.
-    pub(crate) fn operator_drain(&self, executor: &pb::Executor) -> i32 {
-        self.identities
-            .get(&ExecutorId(executor.id))
-            .and_then(|it| it.operator_drain)
-            .unwrap_or(executor.drain)
     }
 
     /// The other registrations of an executor's machine, the oldest first. Only one of all can be alive.
@@ -273,7 +265,8 @@ impl Record for v2::ExecutorIdentity {
     type Tables = Tables;
 
     fn changed(tables: &mut Tables, id: &ExecutorId, new: Option<Self>) {
-        let is_shutting_down = new.as_ref().is_some_and(|it| it.operator_drain.is_some());
+        let is_shutting_down =
+            new.as_ref().is_some_and(|it| it.shutdown() != v2::ExecutorShutdown::Unspecified);
         index(&mut tables.fleet.shutting_down, *id, Delta::add_if(is_shutting_down));
         tables.scheduler.hosts.identity_changed(*id, new.is_some());
         set(&mut tables.fleet.identities, id, new.map(Arc::new));

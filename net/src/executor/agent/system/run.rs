@@ -116,6 +116,8 @@ pub async fn run_agent_on<M: MasterLink>(
 
     let (volumes, names) = Volumes::open(data.volumes(), users.clone());
     inventory.volumes = names;
+    inventory.has_files =
+        std::fs::read_dir(data.resources()).is_ok_and(|mut entries| entries.next().is_some());
     env!("CARGO_PKG_VERSION").clone_into(&mut inventory.version);
 
     config.agent.directory = data.id();

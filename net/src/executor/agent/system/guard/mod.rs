@@ -16,10 +16,10 @@ pub use command::GuardCommand;
 pub(super) use descendants::groups_in_session;
 pub(super) use enclosure::Enclosure;
 pub use guarded::Guarded;
-pub(super) use protocol::Survive;
 pub(crate) use protocol::{Adoption, Mode, Report, Terms};
+pub(super) use protocol::{SurvivalTerms, Survive};
 pub use signals::ignores_hangup;
-pub(super) use survival::{GuardDirectory, SurvivalTerms};
+pub(super) use survival::GuardDirectory;
 pub(super) use wind_down::REMOVE;
 
 use super::{cgroups, descriptors, fault::is_of_the_machine};

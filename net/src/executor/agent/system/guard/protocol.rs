@@ -1,11 +1,21 @@
 //! The messages between an agent and its guards. After a restart in place, a guard is of an older program than its agent: so
 //! none may change.
 
-use super::survival::SurvivalTerms;
 use crate::executor::agent::machine::Order;
 use quorate_core::{limits, types::Time};
 use rustix::process::Pid;
-use std::time::Duration;
+use serde::{Deserialize, Serialize};
+use std::{ffi::OsString, time::Duration};
+
+/// What a guard needs to know to survive.
+#[derive(Serialize, Deserialize)]
+pub(in crate::executor::agent) struct SurvivalTerms {
+    pub(in crate::executor::agent) directory: OsString,
+    /// Whether the end of the task is a result, which must not be computed again.
+    pub(in crate::executor::agent) keeps_result: bool,
+    /// How long the task has to stop after an orphan has got SIGTERM.
+    pub(in crate::executor::agent) stop_timeout: Duration,
+}
 
 /// Orders are written to the guard's stdin.
 impl Order {

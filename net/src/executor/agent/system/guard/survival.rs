@@ -12,16 +12,17 @@
 //!
 //! The executor that connects may be of a later release, so none of this may change.
 
-use super::{super::descriptors, protocol::Report};
+use super::{
+    super::descriptors,
+    protocol::{Report, SurvivalTerms},
+};
 use crate::shared::limits::{GUARD_HANDOVER, ORPHAN_OUTPUT_BYTES};
 use quorate_core::limits::OUTPUT_CHUNK_BYTES;
 use rustix::{
     fs::OFlags,
     stdio::{dup2_stdin, dup2_stdout},
 };
-use serde::{Deserialize, Serialize};
 use std::{
-    ffi::OsString,
     fs::{self, DirBuilder, File},
     io::{self, Read as _, Write as _},
     os::{
@@ -39,16 +40,6 @@ const SOCKET: &str = "socket";
 const RESULT: &str = "result";
 const OUTPUT: &str = "output";
 const OLD_OUTPUT: &str = "output.old";
-
-/// What a guard needs to know to survive.
-#[derive(Serialize, Deserialize)]
-pub(in crate::executor::agent) struct SurvivalTerms {
-    pub(in crate::executor::agent) directory: OsString,
-    /// Whether the end of the task is a result, which must not be computed again.
-    pub(in crate::executor::agent) keeps_result: bool,
-    /// How long the task has to stop after an orphan has got SIGTERM.
-    pub(in crate::executor::agent) stop_timeout: Duration,
-}
 
 /// The directory of one guard. Its files are reached through a descriptor, because the path of a socket is limited to 107
 /// bytes.

@@ -1,6 +1,6 @@
 //! The guards that one program of an executor lends, and the next takes over.
 
-use super::{Pipes, Processes, RunningGuard, Workplace, survivors::Orphan};
+use super::{Pipes, Processes, RunningGuard, Workplace};
 use crate::{
     executor::agent::{
         logs::name_of,
@@ -62,6 +62,13 @@ impl Description {
             survives,
         })
     }
+}
+
+/// A guard that has survived its executor, and has answered the next one.
+pub(in crate::executor::agent) struct Orphan {
+    pub(in crate::executor::agent) survivor: Survivor,
+    pub(super) description: Description,
+    pub(super) pipes: [OwnedFd; 3],
 }
 
 /// What the last program has handed over, until it is taken.

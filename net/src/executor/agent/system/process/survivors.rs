@@ -1,6 +1,10 @@
 //! The attempts with `disconnect`, whose guards outlive the executor: see `guard::survival` for their side.
 
-use super::{Processes, RunningGuard, Workplace, adoption::Description, event_of};
+use super::{
+    Processes, RunningGuard, Workplace,
+    adoption::{Description, Orphan},
+    event_of,
+};
 use crate::{
     executor::agent::{
         clock,
@@ -25,7 +29,7 @@ use quorate_proto::{message, v1 as pb, v2, wire::Wire as _};
 use std::{
     fs,
     io::{self, Read as _},
-    os::{fd::OwnedFd, unix::net::UnixStream},
+    os::unix::net::UnixStream,
     path::PathBuf,
     sync::Arc,
     time::Duration,
@@ -79,13 +83,6 @@ impl Processes {
     }
 }
 
-/// A guard that has answered.
-pub(in crate::executor::agent) struct Orphan {
-    pub(in crate::executor::agent) survivor: Survivor,
-    pub(super) description: Description,
-    pub(super) pipes: [OwnedFd; 3],
-}
-
 /// What the guards of the executor's last process have left.
 #[derive(Default)]
 pub(in crate::executor::agent) struct Remains {
@@ -113,7 +110,7 @@ impl Remains {
         for (attempt, path, connection, directory) in calls {
             match connection.and_then(|it| Orphan::receive(&attempt, it, deadline)) {
                 Ok(orphan) if has_engine || orphan.description.container.is_none() => {
-                    remains.orphans.push(orphan)
+                    remains.orphans.push(orphan);
                 }
                 Ok(orphan) => {
                     tracing::warn!(%attempt, "killed a surviving container, because `containers` is no longer set");

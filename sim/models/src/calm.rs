@@ -66,7 +66,12 @@ impl Calm {
                 self.machines_disturbed_until = until.max(self.machines_disturbed_until);
             }
             Scope::Silence(machine) if was_undisturbed => _ = self.silent_since.insert(machine, from),
-            Scope::Leadership | Scope::Silence(_) | Scope::WallClock | Scope::Clients => {}
+            Scope::Leadership
+            | Scope::Silence(_)
+            | Scope::Tasks(_)
+            | Scope::Pause(_)
+            | Scope::WallClock
+            | Scope::Clients => {}
         }
     }
 

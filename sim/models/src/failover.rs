@@ -2,17 +2,16 @@
 
 use crate::{
     judge::{Judge, Promise},
-    known::KnownFault,
     observation::{Scope, Settings},
     status::{Accepted, Commit, ExecutorStatus},
 };
 use core::time::Duration;
 use quorate_core::{
     limits::{AGENT_REQUEST_MS, AGENT_RETRY_MAX_MS},
-    types::{ExecutorId, Index, Time},
+    types::{ExecutorId, Time},
 };
-use quorate_proto::v1::{self as pb, ExecutorDrain};
-use std::collections::BTreeMap;
+use quorate_proto::v1::ExecutorDrain;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The longest time between two of an executor's attempts to register.
 const REGISTRATION_RETRY: Duration = Duration::from_millis(AGENT_REQUEST_MS + AGENT_RETRY_MAX_MS);
@@ -26,6 +25,9 @@ pub(crate) struct Registration {
     pub(crate) runs_applied_jobs: bool,
     /// Only an executor that supports `stop_delay` is told which of its tasks are system tasks.
     pub(crate) delays_stops: bool,
+    /// Whether the executor has a durable identity, and whether it has registered with what its machine still has.
+    pub(crate) has_identity: bool,
+    pub(crate) has_joined: bool,
     pub(crate) drain: Option<Drain>,
     /// The masters reject the executor's heartbeats, so it kills its tasks.
     pub(crate) is_rejected: bool,
@@ -79,6 +81,10 @@ struct Lease {
     was_removed: bool,
     /// When another registration of the machine last ended. A newer one keeps tasks away from the older ones.
     rival_ended_at: Time,
+    /// When an earlier registration of the machine last ended. Until then, it has owned the data directory.
+    earlier_ended_at: Time,
+    /// The newest registration with which the machine has not reported what it still had.
+    last_without_identity: Option<ExecutorId>,
 }
 
 #[derive(Clone, Default)]
@@ -87,8 +93,8 @@ pub(crate) struct Failover {
     /// The machine of every executor that was ever registered.
     machines: BTreeMap<ExecutorId, u8>,
     leases: BTreeMap<u8, Lease>,
-    /// The persisted resources that are stored on an executor.
-    files: BTreeMap<Index, pb::Resource>,
+    /// Each directory id that a machine has had. Clones share one until the masters notice.
+    directories: BTreeSet<(u64, u8)>,
 }
 
 impl Failover {
@@ -98,6 +104,41 @@ impl Failover {
 
     pub(crate) fn registrations(&self) -> impl Iterator<Item = (ExecutorId, &Registration)> {
         self.registrations.iter().map(|(id, registration)| (*id, registration))
+    }
+
+    /// The machines that have had a directory id.
+    pub(crate) fn machines_with(&self, directory: u64) -> impl Iterator<Item = u8> {
+        self.directories.range((directory, 0)..=(directory, u8::MAX)).map(|(_, machine)| *machine)
+    }
+
+    /// Whether the masters may have taken another machine for this one, because they have shared a directory id.
+    pub(crate) fn is_clone(&self, machine: u8) -> bool {
+        let mut own = self.directories.iter().filter(|(directory, it)| *directory != 0 && *it == machine);
+        own.any(|(directory, _)| self.machines_with(*directory).count() > 1)
+    }
+
+    /// The registration whose lease a machine has at this moment.
+    pub(crate) fn leased(&self, judge: &Judge<'_>, machine: u8) -> Option<ExecutorId> {
+        self.leases.get(&machine).filter(|lease| judge.now < lease.valid_until)?.executor
+    }
+
+    /// Whether this registration of a machine, and each later one, has reported what the machine still had.
+    pub(crate) fn has_always_joined_since(&self, machine: u8, executor: ExecutorId) -> bool {
+        self.leases.get(&machine).is_some_and(|lease| lease.last_without_identity < Some(executor))
+    }
+
+    pub(crate) fn earlier_ended_at(&self, machine: u8) -> Time {
+        self.leases.get(&machine).map_or(Time(0), |lease| lease.earlier_ended_at)
+    }
+
+    pub(crate) fn was_removed(&self, machine: u8) -> bool {
+        self.leases.get(&machine).is_some_and(|lease| lease.was_removed)
+    }
+
+    /// Whether a machine has had another registration since this one began.
+    pub(crate) fn has_successor(&self, executor: ExecutorId) -> bool {
+        let machine = self.machines.get(&executor);
+        self.machines.range(executor.next()..).any(|(_, other)| Some(other) == machine)
     }
 
     /// Whether a machine may have been without a lease at some moment since this time.
@@ -157,8 +198,6 @@ impl Failover {
             self.drain(judge, executor, mode, deadline);
         }
 
-        self.check_files(judge, commit);
-
         for (id, status) in &commit.executors {
             match status {
                 Some(status) => self.register(judge, *id, status),
@@ -172,28 +211,6 @@ impl Failover {
             {
                 registration.is_awaited = true;
             }
-        }
-    }
-
-    /// Persisted files outlive the lease of an executor that keeps running.
-    fn check_files(&mut self, judge: &mut Judge<'_>, commit: &Commit<'_>) {
-        for (serial, resource) in &commit.resources {
-            let old = self.files.remove(serial);
-            let is_kept = |it: &&pb::Resource| it.persisted && it.executor != 0 && it.garbage_from_ms == 0;
-            self.files.extend(resource.as_ref().filter(is_kept).map(|it| (*serial, it.clone())));
-
-            let Some(old) = old.filter(|_| resource.is_none()) else { continue };
-            let has_cause = self.registration(ExecutorId(old.executor)).is_none_or(|it| {
-                let has_ended =
-                    |machine| judge.calm.undisturbed(Scope::Executor(machine)) >= it.registered_at;
-                it.drain.is_some() || it.machine.is_none_or(has_ended)
-            });
-            judge.check_known(KnownFault::OutageDeletesPersistedFiles, has_cause, || {
-                format!(
-                    "{} of job {} is deleted, although executor {} still runs",
-                    old.id, old.job, old.executor
-                )
-            });
         }
     }
 
@@ -217,6 +234,8 @@ impl Failover {
             capacity: status.capacity.clone(),
             runs_applied_jobs: status.runs_applied_jobs,
             delays_stops: status.delays_stops,
+            has_identity: false,
+            has_joined: status.has_joined,
             is_set_aside: false,
             drain: None,
             is_rejected: false,
@@ -227,8 +246,14 @@ impl Failover {
             is_awaited: false,
         });
 
+        registration.has_identity = status.has_identity;
         registration.is_rejected = status.is_rejected;
+        self.directories.extend(registration.machine.map(|machine| (status.directory, machine)));
         registration.is_set_aside = status.is_set_aside;
+        if let Some(machine) = registration.machine.filter(|_| !registration.has_joined) {
+            let last = &mut self.leases.entry(machine).or_default().last_without_identity;
+            *last = Some(id).max(*last);
+        }
         self.machines.extend(registration.machine.map(|machine| (id, machine)));
 
         // A drain outlasts the registration that it was requested for.
@@ -240,8 +265,10 @@ impl Failover {
     fn unregister(&mut self, judge: &mut Judge<'_>, id: ExecutorId, request: Option<&Accepted<'_>>) {
         let Some(registration) = self.registrations.remove(&id) else { return };
         let lease = registration.machine.and_then(|machine| self.leases.get_mut(&machine));
-        if let Some(lease) = lease.filter(|lease| lease.executor < Some(id)) {
-            lease.rival_ended_at = judge.now;
+        match lease {
+            Some(lease) if lease.executor < Some(id) => lease.rival_ended_at = judge.now,
+            Some(lease) => lease.earlier_ended_at = judge.now,
+            None => {}
         }
 
         let is_removed = registration.drain.is_some_and(|drain| drain.mode == ExecutorDrain::Leaving);

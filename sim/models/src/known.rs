@@ -9,10 +9,6 @@ use crate::promise::Promise;
 #[allow(missing_docs, reason = "the table below has the name and the promise of each")]
 #[non_exhaustive]
 pub enum KnownFault {
-    FinishedTaskRunsAgain,
-    OnlyCopyKilledOnReturn,
-    OutageDeletesPersistedFiles,
-    ShutdownIgnoresStartFirst,
     ChangeIgnoresAfter,
     LoadingCountsAsLoaded,
     SecondCopiesCrowdOutFirst,
@@ -25,10 +21,6 @@ pub enum KnownFault {
 impl KnownFault {
     /// Each fault with its name, and the promise that it breaks.
     const TABLE: &[(Self, &str, Promise)] = &[
-        (Self::FinishedTaskRunsAgain, "finished-task-runs-again", Promise::ResultTrue),
-        (Self::OnlyCopyKilledOnReturn, "only-copy-killed-on-return", Promise::StopJustified),
-        (Self::OutageDeletesPersistedFiles, "outage-deletes-persisted-files", Promise::ResourceKept),
-        (Self::ShutdownIgnoresStartFirst, "shutdown-ignores-start-first", Promise::StopJustified),
         (Self::ChangeIgnoresAfter, "change-ignores-after", Promise::AfterKept),
         (Self::LoadingCountsAsLoaded, "loading-counts-as-loaded", Promise::SummaryTrue),
         (Self::SecondCopiesCrowdOutFirst, "second-copies-crowd-out-first", Promise::ReplicaPlaced),

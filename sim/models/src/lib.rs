@@ -16,6 +16,7 @@ mod api;
 mod calm;
 mod election;
 mod failover;
+mod files;
 mod job_file;
 mod jobs;
 mod judge;
@@ -38,6 +39,7 @@ use calm::Calm;
 use core::time::Duration;
 use election::Election;
 use failover::Failover;
+use files::Files;
 use jobs::Jobs;
 use judge::Judge;
 use quorate_core::{
@@ -59,6 +61,7 @@ pub struct Models {
     calm: Calm,
     election: Election,
     failover: Failover,
+    files: Files,
     jobs: Jobs,
     segments: Segments,
     api: Api,
@@ -79,6 +82,7 @@ impl Models {
             calm: Calm::default(),
             election: Election::default(),
             failover: Failover::default(),
+            files: Files::default(),
             jobs: Jobs::default(),
             segments: Segments::default(),
             api: Api::default(),
@@ -119,6 +123,12 @@ impl Models {
             Observation::ParticipantHeard(id) => self.segments.leases.heard(now, id),
             Observation::Process { machine, attempt, event } => {
                 self.jobs.process(judge, &self.failover, machine, &attempt, event);
+            }
+            Observation::FilesKept { machine, serials } => {
+                self.files.kept(judge, &self.failover, machine, &serials);
+            }
+            Observation::VolumeDeletion { machine, volume, is_deleted } => {
+                self.jobs.volume_deletion(judge, machine, &volume, is_deleted);
             }
         }
     }
@@ -162,6 +172,7 @@ impl Models {
             self.jobs.note_stop_causes(judge, &self.failover);
         }
         self.api.committed(judge, state, command, outcome);
+        self.files.committed(judge, &self.failover, &commit);
         self.failover.committed(judge, &commit);
         self.segments.committed(judge, &commit);
         self.jobs.committed(judge, &self.failover, commit);
@@ -184,6 +195,7 @@ impl Models {
         self.election.check_deadlines(judge);
         if self.calm.of_masters() <= now {
             self.failover.check_deadlines(judge);
+            self.files.check_deadlines(judge, &self.failover);
             self.jobs.check_deadlines(judge, &self.failover);
             self.segments.check_deadlines(judge);
         }

@@ -6,7 +6,7 @@ use quorate_core::{
     agent,
     types::{AttemptId, ExecutorId, Index, ParticipantId, Term, Time},
 };
-use quorate_proto::v1::AttemptEnd;
+use quorate_proto::{v1::AttemptEnd, v2::VolumeName};
 
 /// How the operator has set up the cluster.
 #[derive(Clone, Debug, Default)]
@@ -40,6 +40,8 @@ pub struct Settings {
     pub kept_jobs: usize,
     /// Whether the driver reports [`Observation::ParticipantHeard`].
     pub hears_participants: bool,
+    /// Whether the processes of jobs with `disconnect` can outlive an executor that has a durable identity.
+    pub keeps_survivors: bool,
     /// The known faults of the product that are reported like any other broken promise.
     pub included: Vec<KnownFault>,
 }
@@ -56,6 +58,10 @@ pub enum Scope {
     Master(u8),
     /// The executor process on a machine ends or is paused, so the machine's tasks may be stopped.
     Executor(u8),
+    /// All tasks of a machine end, even those with `disconnect`. A driver reports this in addition to `Executor`.
+    Tasks(u8),
+    /// The executor process of a machine stands still. A driver reports this in addition to `Executor`.
+    Pause(u8),
     /// A machine is slow, or its links are impaired. Its tasks must survive for as long as its lease does.
     Machine(u8),
     /// Nothing that a machine sends arrives. A driver reports this in addition to `Machine`.
@@ -126,6 +132,22 @@ pub enum Observation {
         /// What has happened.
         event: ProcessEvent,
     },
+    /// An executor deletes the local resources of its earlier registrations.
+    FilesKept {
+        /// The executor's machine.
+        machine: u8,
+        /// The resources that it spares.
+        serials: Vec<Index>,
+    },
+    /// An executor tries to delete the data of a volume.
+    VolumeDeletion {
+        /// The executor's machine.
+        machine: u8,
+        /// The volume.
+        volume: VolumeName,
+        /// Whether all data is gone.
+        is_deleted: bool,
+    },
 }
 
 /// A step in the life of a process.
@@ -140,12 +162,21 @@ pub enum ProcessEvent {
     CheckPassed,
     /// A health check has failed.
     CheckFailed,
+    /// A readiness check has ended.
+    ReadinessChecked {
+        /// Whether the process is ready.
+        has_passed: bool,
+    },
+    /// The process has survived its executor, whose next run takes it over.
+    Adopted,
     /// The process has received SIGTERM.
     Terminated,
     /// The process has received SIGKILL.
     Killed,
     /// The process is gone.
     Exited(Exit),
+    /// An executor with a durable identity, or a guard that has outlived it, has learned of the exit.
+    ExitRecorded,
 }
 
 impl From<&agent::ProcessEvent> for ProcessEvent {

@@ -40,6 +40,11 @@ pub enum Promise {
     DrainKind,
     VersionJustified,
     ResourceKept,
+    ResultKept,
+    ServesOn,
+    VolumeKept,
+    VolumePrompt,
+    ReadinessTrue,
 
     // Segments.
     SealJustified,

@@ -22,6 +22,9 @@ use quorate_proto::{
 };
 use std::sync::Arc;
 
+/// The task, the directory id and the name of a volume.
+pub(crate) type VolumeId = (TaskKey, u64, String);
+
 /// One committed log entry. A status of `None` means that the object was deleted.
 pub(crate) struct Commit<'a> {
     pub(crate) index: Index,
@@ -37,7 +40,9 @@ pub(crate) struct Commit<'a> {
     pub(crate) ports: Vec<(&'a TaskKey, bool)>,
     /// The service that this entry applies, and the keys of its definition that make up a version.
     pub(crate) applied: Option<(JobId, v2::JobDefinition)>,
+    /// Local resources are listed too while their executor is away.
     pub(crate) resources: Vec<(Index, Option<pb::Resource>)>,
+    pub(crate) volumes: Vec<(&'a VolumeId, Option<v2::VolumeState>)>,
     pub(crate) catalog: Vec<CatalogChange>,
 }
 
@@ -73,6 +78,7 @@ pub(crate) enum Accepted<'a> {
     Delete {
         job: &'a JobId,
     },
+    DeleteVolume(&'a v2::DeleteVolumeRequest),
     SetPriority {
         project: &'a str,
         priority: i32,
@@ -103,6 +109,9 @@ pub(crate) struct ExecutorStatus<'a> {
     /// Whether it takes the jobs of `job apply` that have no project.
     pub(crate) runs_applied_jobs: bool,
     pub(crate) delays_stops: bool,
+    pub(crate) directory: u64,
+    pub(crate) has_identity: bool,
+    pub(crate) has_joined: bool,
     pub(crate) is_set_aside: bool,
     pub(crate) drain: ExecutorDrain,
     pub(crate) is_rejected: bool,
@@ -130,6 +139,9 @@ pub(crate) struct TaskStatus {
     pub(crate) executor: ExecutorId,
     pub(crate) version: u32,
     pub(crate) is_stopping: bool,
+    pub(crate) is_ready: bool,
+    /// Whether the last attempt that has ended was lost with its executor.
+    pub(crate) was_lost: bool,
     pub(crate) failures: u32,
     pub(crate) failures_total: u32,
     pub(crate) outlives_lease: bool,
@@ -180,19 +192,32 @@ impl<'a> Commit<'a> {
             ports: Vec::new(),
             applied: None,
             resources: Vec::new(),
+            volumes: Vec::new(),
             catalog: Vec::new(),
         };
 
         for key in &outcome.touched {
             match key {
                 RecordId::Membership => commit.members = state.members().map(|it| it.record().members),
-                RecordId::Executor(id) => commit.executors.push((*id, ExecutorStatus::of(state, *id))),
+                RecordId::ExecutorIdentity(id) if outcome.touched.contains(&RecordId::Executor(*id)) => {}
+                RecordId::Executor(id) | RecordId::ExecutorIdentity(id) => {
+                    commit.executors.push((*id, ExecutorStatus::of(state, *id)));
+                }
                 RecordId::Job(id) => commit.jobs.push((id, JobStatus::of(state, id))),
                 RecordId::Task(task) => commit.tasks.push((task, TaskStatus::of(state, task))),
                 RecordId::Ports(task) => {
                     commit.ports.push((task, get(state, key).is_some_and(|it: pb::TaskPorts| !it.stopping)));
                 }
-                RecordId::Resource(serial) => commit.resources.push((*serial, get(state, key))),
+                RecordId::Resource(serial) | RecordId::StrandedResource(serial) => {
+                    let stranded =
+                        || get::<v2::StrandedResource>(state, &RecordId::StrandedResource(*serial))?.resource;
+                    commit
+                        .resources
+                        .push((*serial, get(state, &RecordId::Resource(*serial)).or_else(stranded)));
+                }
+                RecordId::Volume(id) => {
+                    commit.volumes.push((id, get(state, key).map(|it: v2::Volume| it.state())));
+                }
                 _ => commit.catalog.extend(CatalogChange::of(state, key)),
             }
         }
@@ -208,6 +233,12 @@ impl<'a> Commit<'a> {
     }
 }
 
+impl Commit<'_> {
+    pub(crate) const fn removes_executor(&self) -> bool {
+        matches!(self.request, Some(Accepted::Drain { mode: ExecutorDrain::Leaving, .. }))
+    }
+}
+
 impl<'a> Accepted<'a> {
     fn of(command: &'a LogCommand, reply: &'a pb::ClientReply) -> Option<Self> {
         Some(match command {
@@ -219,6 +250,10 @@ impl<'a> Accepted<'a> {
             LogCommand::RegisterExecutor { request, .. } => {
                 Self::Leave { executor: ExecutorId(request.ended_executor) }
             }
+            LogCommand::JoinExecutor { request, .. } => {
+                Self::Leave { executor: ExecutorId(request.released.as_ref()?.ended_executor) }
+            }
+            LogCommand::DeleteVolume { request } => Self::DeleteVolume(request),
             LogCommand::RemoveExecutor { executor } => {
                 Self::Drain { executor: *executor, mode: ExecutorDrain::Leaving, deadline: None }
             }
@@ -292,6 +327,9 @@ impl<'a> ExecutorStatus<'a> {
             runs_applied_jobs: executor.label(offer::OPTIONS).is_some()
                 && offer::projects(&executor.labels).next().is_none(),
             delays_stops: executor.label(offer::DELAYS_STOPS).is_some(),
+            directory: executor.directory,
+            has_identity: state.executor_identity(id).is_some(),
+            has_joined: state.executor_identity(id).is_some_and(|it| it.requested_ns != 0),
             is_set_aside: executor.aside_until_ms != 0,
             drain,
             is_rejected: executor.removing,
@@ -327,6 +365,8 @@ impl TaskStatus {
             executor: ExecutorId(task.executor),
             version: task.version,
             is_stopping: !task.stopping.is_empty(),
+            was_lost: task.last_end() == pb::AttemptEnd::Lost,
+            is_ready: state.readiness_failure(task).is_none(),
             failures: task.failures,
             failures_total: task.failures_total,
             outlives_lease: state.job_tail(&key.job, task.version).is_some_and(|it| it.disconnect.is_some()),

@@ -4,7 +4,7 @@ use crate::common::{endpoint::Endpoint, queue::Queue};
 use bytes::Bytes;
 use quorate_core::{
     Input, NodeInput,
-    agent::ProcessEvent,
+    agent::{ExecutorInput, ProcessEvent},
     contract::LogPosition,
     types::{CallKey, Index, NodeId, RequestKey, WriteId},
 };
@@ -132,6 +132,12 @@ pub(crate) enum WorldEvent {
         master: u8,
         run: u64,
         input: Box<NodeInput>,
+    },
+    /// A machine has done what a run of its agent has asked for.
+    MachineAnswers {
+        executor: u8,
+        run: u64,
+        input: Box<ExecutorInput>,
     },
 }
 

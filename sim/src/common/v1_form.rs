@@ -30,6 +30,10 @@ pub(crate) fn of_request(request: &v2::Request) -> pb::ClientRequest {
             pb::PlanJobRequest { id, specification: specification(definition), with }.into()
         }
         Some(AskV2::Heartbeat(beat)) => beat.released.unwrap_or_default().into(),
+        Some(AskV2::RegisterExecutor(join)) => {
+            pb::RegisterExecutorRequest { request_id: join.request_id, ..join.released.unwrap_or_default() }
+                .into()
+        }
         Some(AskV2::WorkerHeartbeat(beat)) => beat.released.unwrap_or_default().into(),
         Some(AskV2::PutBatch(batch)) => of_puts(&batch.puts).into(),
         Some(AskV2::Join(join)) => join.registration().into(),
@@ -128,8 +132,12 @@ pub(crate) fn of_agent_input(input: &ExecutorInput) -> Cow<'_, AgentInput> {
         ExecutorInput::PreDispatch { key, request } => {
             Cow::Owned(AgentInput::Call { key: *key, call: Box::new(of_call(request)) })
         }
-        // Neither starts nor stops an attempt.
-        ExecutorInput::Fetched { .. } | ExecutorInput::Measured(_) => Cow::Owned(AgentInput::Deadline),
+        ExecutorInput::ShutdownForRestart => Cow::Owned(AgentInput::Shutdown),
+        // None of these starts or stops an attempt.
+        ExecutorInput::Fetched { .. }
+        | ExecutorInput::Measured(_)
+        | ExecutorInput::ReadinessChecked { .. }
+        | ExecutorInput::VolumeDeleted { .. } => Cow::Owned(AgentInput::Deadline),
         other => unreachable!("no oracle knows the input {other:?}"),
     }
 }

@@ -7,12 +7,14 @@ use crate::{
         fixtures::SPOT,
         random::{Purpose, again, draw, within},
     },
-    machines::{clock::Clock, input_buffer::InputBuffer, process_options::Hosted},
+    machines::{
+        clock::Clock, data_directory::DataDirectory, input_buffer::InputBuffer, process_options::Hosted,
+    },
     plan::{Behaviour, ExecutorsPlan},
 };
 use bytes::Bytes;
 use quorate_core::{
-    agent::{Agent, AgentConfig, AgentInput, ExecutorInput},
+    agent::{Agent, AgentConfig, AgentInput, ExecutorInput, Survivor},
     limits::HEARTBEATS_INFLIGHT,
     offer,
     types::{AttemptId, CallKey, ClusterId, ExecutorId, RequestKey, Time},
@@ -60,6 +62,14 @@ impl Process {
         let (up, killed, asked) = (false, false, false);
         (Self { attempt, run, up, killed, asked, deadline, behaviour, hosted }, within(again(luck, 4), 1, 20))
     }
+
+    /// Another run of the agent takes the process over.
+    pub(crate) fn adopt(&mut self, run: u64) {
+        self.run = run;
+        if let Some(hosted) = &mut self.hosted {
+            (hosted.has_served, hosted.stopping_since) = (false, None);
+        }
+    }
 }
 
 /// The time that a process may take to end.
@@ -68,6 +78,8 @@ pub(crate) struct Grace {
     pub(crate) stop_timeout: Duration,
     /// When that time is over, by the clock of the machine, once the process was asked to end.
     pub(crate) ends: Option<Time>,
+    /// Whether a shutdown may wait for a surge task before it asks the process to end.
+    pub(crate) starts_first: bool,
 }
 
 /// A request that waits for its answer.
@@ -139,6 +151,12 @@ pub struct Executor {
     pub(crate) spoilers: u32,
     /// While its agent restarts in place: what that has handed over.
     pub(crate) handover: Option<Vec<u8>>,
+    /// `None`: its program has no durable identity.
+    pub(crate) directory: Option<DataDirectory>,
+    /// What the guards of attempts with `disconnect` keep for the next agent, by serial number.
+    pub(crate) survivors: BTreeMap<u64, Survivor>,
+    /// How many actions make its readiness checks fail.
+    pub(crate) dependency_outages: u32,
     input_buffer: InputBuffer<ExecutorInput>,
     next_call: u64,
 }
@@ -177,6 +195,9 @@ impl Executor {
             reads_tails: false,
             spoilers: 0,
             handover: None,
+            directory: None,
+            survivors: BTreeMap::new(),
+            dependency_outages: 0,
             input_buffer: InputBuffer::new(),
             next_call: 0,
         }
@@ -192,8 +213,12 @@ impl Executor {
             address: address(self.place),
             slots: plan.slots,
             labels: if plan.offers { labels(self.place) } else { Vec::new() },
-            // Some agents send no directory id, like those of earlier releases.
-            directory: if self.place % 3 == 2 { 0 } else { u64::from(self.place) + 1 },
+            directory: match &self.directory {
+                Some(directory) => directory.id,
+                // Some agents send no directory id, like those of earlier releases.
+                None if self.place % 3 == 2 => 0,
+                None => u64::from(self.place) + 1,
+            },
             heartbeat: Duration::from_millis(plan.heartbeat_ms),
             lease: plan.lease(),
             session_ms: plan.session_ms,

@@ -114,6 +114,7 @@ mod tests {
             "session",
             "state",
             "task",
+            "volume",
             "network",
             "process",
             "programs",

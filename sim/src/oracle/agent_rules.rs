@@ -56,7 +56,7 @@ pub struct AgentRules {
     views: Vec<AgentView>,
 }
 
-pub(super) fn attempt_id(key: Option<&pb::AttemptKey>) -> Option<AttemptId> {
+pub(crate) fn attempt_id(key: Option<&pb::AttemptKey>) -> Option<AttemptId> {
     let key = key?;
     let task = TaskKey { job: JobId::parse(&key.job)?, number: key.number };
     Some(AttemptId { task, epoch: Epoch(key.epoch) })

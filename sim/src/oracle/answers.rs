@@ -99,6 +99,7 @@ pub(crate) fn needs_confirmation(request: RequestView<'_>) -> bool {
             Some(
                 AskV2::ListChannels(_)
                     | AskV2::GetVersion(_)
+                    | AskV2::ListVolumes(_)
                     | AskV2::GetTicks(_)
                     | AskV2::Describe(_)
                     | AskV2::GetSegment(_)

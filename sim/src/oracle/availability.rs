@@ -31,6 +31,8 @@ pub(crate) struct Availability {
     counted: BTreeSet<AttemptId>,
     /// Those that a fault has given a reason to stop.
     doomed: BTreeSet<AttemptId>,
+    /// The attempts on drained executors.
+    drained: BTreeMap<AttemptId, ExecutorId>,
     /// The tasks whose counted processes the cluster has stopped, until it has heard of the next.
     owed: BTreeSet<u32>,
     /// The processes that nobody has a reason to replace but their executor's absence, with the first end of a lease that they have outlived.
@@ -99,11 +101,18 @@ impl Availability {
         let Some(id) = self.site.and_then(|_| JobId::parse(SITE_SERVICE)) else { return };
         self.check_unheard(ledger, state, &id);
 
+        // A drained executor is not waited for, so the end of its lease takes all its tasks at once.
+        let lost = self.drained.extract_if(.., |_, executor| state.executor(*executor).is_none());
+        self.doomed.extend(lost.map(|(attempt, _)| attempt));
+
         for (key, task) in state.tasks(&id).filter(|(_, task)| task.state() == pb::TaskState::Online) {
             let attempt = AttemptId { task: key.clone(), epoch: Epoch(task.epoch) };
             let executor = ExecutorId(task.executor);
             let stop = state.task_facts(key).stop;
 
+            if state.executor(executor).is_some_and(|it| it.drain != 0) {
+                self.drained.insert(attempt.clone(), executor);
+            }
             if state.is_cut_off(executor) {
                 self.doomed.insert(attempt.clone());
                 self.unheard.entry(attempt.clone()).or_insert(state.time().0);

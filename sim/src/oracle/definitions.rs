@@ -44,10 +44,18 @@ pub(super) fn absent(selectors: &[v2::Selector]) -> impl Iterator<Item = &v2::Se
     selectors.iter().filter(|it| it.comparison() == v2::Comparison::Absent)
 }
 
+/// Whether a definition or a tail has an option that only an executor with a durable identity knows.
+pub(crate) fn needs_identity(is_batch: bool, definition: &JobDefinition) -> bool {
+    definition.fail_if_interrupted
+        || definition.readiness.is_some()
+        || !definition.volumes.is_empty()
+        || (is_batch && definition.disconnect.is_some())
+}
+
 fn needs_tail(definition: &JobDefinition) -> bool {
     let placement = definition.placement.iter();
     placement.flat_map(|it| absent(&it.required).chain(absent(&it.preferred))).next().is_some()
-        || definition.disconnect.is_some()
+        || needs_identity(true, definition)
         || definition.update.is_some_and(|it| it.start_first)
         || definition.container.as_ref().is_some_and(|it| it.shared_memory_bytes > 0)
 }

@@ -65,6 +65,8 @@ struct Leadership {
     /// When each executor was last heard.
     heard: BTreeMap<ExecutorId, Time>,
     cut_off: BTreeSet<ExecutorId>,
+    /// The lease of each executor. One that takes over its registration after a restart gets another.
+    leases: BTreeMap<ExecutorId, u64>,
     /// Since when each duty waits.
     due: BTreeMap<Duty, Time>,
 }
@@ -166,11 +168,15 @@ fn due(node: &Node, leadership: &mut Leadership, now: Time, wall_ms: u64) -> Vec
     let mut duties = Vec::new();
     for executor in state.executors() {
         let id = ExecutorId(executor.id);
+        if leadership.leases.insert(id, executor.lease).is_some_and(|old| old != executor.lease) {
+            leadership.heard.insert(id, now);
+        }
         // The lease of one that is cut off begins again and again, while it has a task that may run on.
         if !state.is_cut_off(id) {
             leadership.cut_off.remove(&id);
         } else if leadership.cut_off.insert(id)
             || state.held(id).any(|key| state.task_facts(key).stop.is_none())
+            || state.holdovers(id).any(|(_, holdover)| holdover.until_ms != 0)
         {
             leadership.heard.insert(id, now);
         }

@@ -1,6 +1,9 @@
 //! Tracks drained executors, and executors that cannot start tasks, from the committed log, independently of the state's own tables.
 
-use super::{Invariant, Ledger, reading::refusal};
+use super::{
+    Invariant, Ledger,
+    reading::{refusal, registration},
+};
 use pb::{AttemptEnd, ExecutorDrain, JobState, TaskState};
 use quorate_core::{
     command::{LogCommand, LogProposal},
@@ -11,13 +14,15 @@ use quorate_core::{
     types::{ExecutorId, Index, JobId},
 };
 use quorate_proto::v1::{self as pb, client_reply::Body};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The state of these rules.
 #[derive(Default)]
 pub struct Fleet {
     /// The name of each executor, which identifies its machine.
     names: BTreeMap<ExecutorId, String>,
+    /// The names under which each directory id was registered.
+    directories: BTreeMap<u64, BTreeSet<String>>,
     /// The drain state by name. An executor that is not in it takes tasks.
     wanted: BTreeMap<String, ExecutorDrain>,
     /// When each executor was last set aside, in cluster time, and how many times in a row.
@@ -39,6 +44,13 @@ impl Fleet {
             self.wanted.clear();
             self.unable.clear();
         }
+        for event in &applied.events {
+            if let ClusterEvent::ExecutorRegistered { executor } = event
+                && let Some(executor) = state.executor(*executor).filter(|it| it.directory != 0)
+            {
+                self.directories.entry(executor.directory).or_default().insert(executor.name.clone());
+            }
+        }
         if state.feature_level() >= V2_LEVEL {
             self.losses_listed(ledger, state, applied);
         }
@@ -46,9 +58,9 @@ impl Fleet {
             return;
         }
         match (&proposal.command, &applied.reply.body) {
-            (LogCommand::RegisterExecutor { request, .. }, Some(Body::RegisterExecutor(reply))) => {
+            (command, Some(Body::RegisterExecutor(reply))) if let Some(request) = registration(command) => {
                 let id = ExecutorId(reply.executor);
-                self.names.insert(id, request.name.clone());
+                let is_takeover = self.names.insert(id, request.name.clone()).is_some();
                 let stored = state.executor(id).map(|it| (it.slots, &it.labels, &it.address));
                 ledger.check(
                     Invariant::Fits,
@@ -58,8 +70,8 @@ impl Fleet {
 
                 let wanted = self.wanted.get(&request.name).copied().unwrap_or_default();
                 let found = state.executor(id).map(pb::Executor::drain);
-                let holds = found == Some(wanted) && wanted != ExecutorDrain::Leaving;
-                ledger.check(Invariant::Drained, holds, || {
+                let holds = found == Some(wanted) && (is_takeover || wanted != ExecutorDrain::Leaving);
+                ledger.check(Invariant::Drained, holds || self.is_clone(&request.name), || {
                     format!(
                         "entry {index} registers {} as {found:?}; an operator wants {wanted:?}",
                         request.name
@@ -85,6 +97,11 @@ impl Fleet {
         }
     }
 
+    /// Whether the masters may have taken a machine for another, because the two have shared a directory id.
+    fn is_clone(&self, name: &str) -> bool {
+        self.directories.values().any(|names| names.len() > 1 && names.contains(name))
+    }
+
     /// Checks that a machine which has lost its lease is registered, drained or listed as lost, and that none is both back and lost.
     fn losses_listed(&self, ledger: &mut Ledger, state: &State, applied: &ApplyOutcome) {
         for event in &applied.events {
@@ -93,7 +110,7 @@ impl Fleet {
                 ClusterEvent::ExecutorRegistered { executor } => state.executor(*executor).map(|it| &it.name),
                 _ => None,
             };
-            let Some(name) = name else { continue };
+            let Some(name) = name.filter(|name| !self.is_clone(name)) else { continue };
 
             let is_missed = !self.wanted.contains_key(name) && state.executors().all(|it| it.name != *name);
             let listed = state.lost_executors().filter(|it| it.name == *name).count();
@@ -169,7 +186,8 @@ impl Fleet {
             let id = ExecutorId(old.executor);
             let times = state.executor(id).map_or(0, |executor| executor.unable);
             // Other tasks that it got at the same time are no further evidence.
-            if times == 0 || self.unable.get(&id).is_none_or(|(_, known)| *known != times) {
+            let was_closed = state.executor(id).is_some_and(|it| it.unable == 0 && it.aside_until_ms != 0);
+            if !was_closed && (times == 0 || self.unable.get(&id).is_none_or(|(_, known)| *known != times)) {
                 self.unable.insert(id, (now, times));
             }
             ledger.check(Invariant::Unable, new.failures_total == old.failures_total, || {

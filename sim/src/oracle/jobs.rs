@@ -3,7 +3,12 @@
 pub use super::{reading::job_ended, results::Claim};
 
 use super::{
-    Invariant, Ledger, declared::keeps_system_tasks, delays, fleet::Fleet, reading::refusal, results,
+    Invariant, Ledger,
+    declared::keeps_system_tasks,
+    delays,
+    fleet::Fleet,
+    reading::{is_resumed, refusal, registration},
+    results,
 };
 use crate::metrics::situation::Situation;
 use quorate_core::{
@@ -217,7 +222,7 @@ impl Jobs {
                 format!("entry {index} does not mark executor {executor}")
             });
         }
-        if let LogCommand::RegisterExecutor { request, .. } = command {
+        if let Some(request) = registration(command) {
             let ended = ExecutorId(request.ended_executor);
             let former = self.executors.get(&ended);
             let goes = former.is_some_and(|life| life.to == Some(index));
@@ -255,6 +260,8 @@ impl Jobs {
                 ledger.check(Invariant::ExecutorFresh, !there || life.to.is_none(), || {
                     format!("entry {index} brings executor {id} back, which went at {:?}", life.to)
                 });
+                // A restarted executor may take over its registration.
+                life.incarnation = state.executor(id).map_or(life.incarnation, |it| it.incarnation);
                 if !there && life.to.is_none() {
                     life.to = Some(index);
                     self.departed.push(id);
@@ -276,7 +283,7 @@ impl Jobs {
             return;
         };
         let Some(old) = self.tasks.insert(key.clone(), new.clone()) else {
-            let fresh = new.epoch == 0 || new.state() == TaskState::Assigned;
+            let fresh = new.epoch == 0 || new.state() == TaskState::Assigned || is_resumed(state, None, new);
             ledger.check(Invariant::TaskEdges, fresh, || format!("entry {index} makes task {key}: {new:?}"));
             return;
         };
@@ -288,6 +295,7 @@ impl Jobs {
             return;
         }
         let edge = match to {
+            _ if is_resumed(state, Some(&old), new) => true,
             TaskState::Assigned => {
                 (same_epoch && from == to && old.executor == new.executor) || new.epoch > old.epoch
             }
@@ -332,7 +340,7 @@ impl Jobs {
                 format!("{}; it waits until {}, at {}", told(), new.not_before_ms, state.time())
             });
         }
-        if new.epoch != old.epoch {
+        if new.epoch == index.0 {
             let job = self.job_now(&new.job);
             let open = matches!(job, Some(JobState::Created | JobState::Running));
             ledger.check(Invariant::TerminalStays, open, || format!("{}; its job is {job:?}", told()));

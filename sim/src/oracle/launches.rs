@@ -110,6 +110,21 @@ fn with_checked_port(mut sent: pb::JobSpecification, started: &pb::JobSpecificat
     sent
 }
 
+/// A tail without what the leader adds for an executor: the port of a readiness check, and which volumes have data.
+fn without_additions(given: &v2::JobDefinition, sent: Option<&v2::JobDefinition>) -> v2::JobDefinition {
+    let mut tail = given.clone();
+    tail.volumes.iter_mut().for_each(|volume| volume.has_data = false);
+
+    if let Some((check, sent)) = tail.readiness.as_mut().zip(sent.and_then(|it| it.readiness.as_ref()))
+        && sent.port == 0
+        && sent.argv.is_empty()
+    {
+        // A check that is given no port then differs from the one that was sent.
+        check.port = u32::from(check.port == 0 && !sent.port_name.is_empty());
+    }
+    tail
+}
+
 impl Template {
     const fn of(specification: pb::JobSpecification, tail: Option<v2::JobDefinition>) -> Self {
         Self { specification, tail, after_steps: Vec::new(), lone_run: None }
@@ -180,6 +195,9 @@ impl Launches {
         }
 
         match (command, &applied.reply.body) {
+            (LogCommand::JoinExecutor { .. }, Some(Body::RegisterExecutor(reply))) => {
+                self.tail_readers.insert(ExecutorId(reply.executor));
+            }
             (LogCommand::SubmitJob { specification, .. }, Some(Body::Job(status))) => {
                 let id = status.job.as_ref().map_or("", |job| &job.id);
                 self.sent(ledger, state, (id, 0), (specification, None));
@@ -344,7 +362,8 @@ impl Launches {
         let Some(template) = self.placed.get(attempt) else { return };
 
         template.check_machine(ledger, attempt, machine);
-        ledger.check(Invariant::TailExact, tail == template.tail.as_ref(), || {
+        let given = tail.map(|tail| without_additions(tail, template.tail.as_ref()));
+        ledger.check(Invariant::TailExact, given == template.tail, || {
             format!("{attempt} is started with the tail {tail:?} in place of {:?}", template.tail)
         });
     }

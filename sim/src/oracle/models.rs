@@ -31,6 +31,8 @@ pub(crate) struct Executors {
     pub(crate) preparation_ms: u64,
     /// Whether the level sees requests as they reach a master.
     pub(crate) sees_requests: bool,
+    /// Whether the level's guards can outlive their executor.
+    pub(crate) keeps_survivors: bool,
 }
 
 macro_rules! record_as_invariants {
@@ -52,6 +54,7 @@ record_as_invariants! {
     LeaseRenewed ExpiryJustified ExpiryPrompt
     StopJustified StopPrompt GraceKept Healthy ResultTrue StatusPrompt MoveJustified StartPrompt Tries Backoff
     OutcomeJustified OutcomePrompt TimeLimited RollbackJustified RolloutPrompt AfterKept ResourceKept
+    ResultKept ServesOn VolumeKept VolumePrompt ReadinessTrue
     CancelWaits CancelForced DeleteTerminal PlaceKept Published RunOnce DrainKind VersionJustified
     SealJustified SegmentFull SegmentClosed ReplicaKept ReplicaPlaced ChannelKept ChannelOwned
     RequestAnswered RequestEffective RejectionJustified SummaryTrue ExplanationTrue
@@ -128,6 +131,7 @@ fn settings(plan: &Plan, executors: Executors) -> Settings {
     settings.concurrent_starts = piece(HEARTBEAT_SPECIFICATIONS);
     settings.kept_jobs = several_pieces(JOBS_KEPT);
     settings.hears_participants = executors.sees_requests;
+    settings.keeps_survivors = executors.keeps_survivors;
     settings.included = known_faults::included().to_vec();
     settings
 }
@@ -234,12 +238,15 @@ fn effect_of_fault(kind: &FaultKind) -> (Vec<Scope>, u64) {
         | Fault::LateReports { most_ms, .. } => (Scope::Cluster, most_ms),
         Fault::WrongState { .. } => (Scope::Cluster, FOREVER),
 
-        Fault::AgentCrash { executor }
-        | Fault::AgentPause { executor }
-        | Fault::AgentShutdown { executor }
-        | Fault::AgentFlap { executor, .. }
+        Fault::AgentShutdown { executor } => {
+            return (vec![Scope::Executor(executor), Scope::Tasks(executor)], 0);
+        }
+        Fault::AgentPause { executor }
         | Fault::MachineFreeze { executor }
-        | Fault::Zombie { executor, .. } => (Scope::Executor(executor), 0),
+        | Fault::Zombie { executor, .. } => {
+            return (vec![Scope::Executor(executor), Scope::Pause(executor)], 0);
+        }
+        Fault::AgentCrash { executor } | Fault::AgentFlap { executor, .. } => (Scope::Executor(executor), 0),
         Fault::SlowDrain { executor, by_ms } => (Scope::Machine(executor), by_ms),
         Fault::Unable { executor } => (Scope::Machine(executor), FOREVER),
 
@@ -273,6 +280,8 @@ fn effect_of_fault(kind: &FaultKind) -> (Vec<Scope>, u64) {
 fn effect_of_action(kind: &ActionKind) -> (Vec<Scope>, u64) {
     match *kind {
         ActionKind::Upgrade { executor } => (vec![Scope::Machine(executor)], 0),
+        ActionKind::RestartExecutor { executor } => (vec![Scope::Executor(executor)], 0),
+        ActionKind::Reboot { executor } => (vec![Scope::Executor(executor), Scope::Tasks(executor)], 0),
         ActionKind::SlowReads { master, most_ms } => (vec![Scope::Master(master)], most_ms.into()),
         ActionKind::HangReads | ActionKind::LoseLeader { .. } => (vec![Scope::Cluster], 0),
         ActionKind::Decay { .. } | ActionKind::Metastore { .. } | ActionKind::Tls { .. } => {

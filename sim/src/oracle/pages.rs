@@ -7,6 +7,7 @@ use pb::{JobState, JobType, TaskState, client_reply::Body, client_request::Body 
 use quorate_core::{
     limits::{JOBS_SCANNED, PAGE_BYTES, PAGE_ITEMS, PAGE_ITEMS_DEFAULT, piece},
     state::State,
+    types::ExecutorId,
 };
 use quorate_proto::{v1 as pb, v2, wire::Wire};
 use std::collections::BTreeMap;
@@ -51,7 +52,13 @@ pub(crate) fn service_claims(state: &State) -> Vec<pb::Reservation> {
 
 /// All room that is neither free nor held by a task.
 pub(crate) fn kept_room(state: &State) -> Vec<pb::Reservation> {
-    [reservations(state), service_claims(state)].concat()
+    [reservations(state), service_claims(state), holdover_room(state)].concat()
+}
+
+/// The room of the attempts that have lost their tasks and may still run.
+pub(crate) fn holdover_room(state: &State) -> Vec<pb::Reservation> {
+    let holdovers = state.executors().flat_map(|executor| state.holdovers(ExecutorId(executor.id)));
+    holdovers.filter_map(|(_, holdover)| holdover.room.clone()).collect()
 }
 
 pub(crate) const NO_TASK: u32 = u32::MAX;

@@ -1,7 +1,11 @@
 //! Reads requests, replies and records, for all oracles.
 
 use bytes::Bytes;
-use quorate_core::state::{RecordId, State};
+use quorate_core::{
+    command::LogCommand,
+    level::IDENTITY_LEVEL,
+    state::{RecordId, State},
+};
 use quorate_proto::{
     v1::{
         self as pb, JobState, change_users_request::Change, client_reply::Body, client_request::Body as Ask,
@@ -134,4 +138,28 @@ pub fn brief(request: &pb::ClientRequest) -> String {
         None => "nothing".to_owned(),
     };
     format!("{what}{id}")
+}
+
+/// The registration of an executor that a command carries, with or without a durable identity.
+pub(crate) fn registration(command: &LogCommand) -> Option<&pb::RegisterExecutorRequest> {
+    match command {
+        LogCommand::RegisterExecutor { request, .. } => Some(request),
+        LogCommand::JoinExecutor { request, .. } => request.released.as_ref(),
+        _ => None,
+    }
+}
+
+/// Whether the last entry has given a task back to an attempt that was lost with its executor. The task may have ended
+/// with that attempt's result.
+pub(crate) fn is_resumed(state: &State, old: Option<&pb::Task>, new: &pb::Task) -> bool {
+    let was_lost = old.is_none_or(|old| {
+        old.executor == 0
+            && (old.epoch == 0 || (old.epoch, old.last_end()) == (new.epoch, pb::AttemptEnd::Lost))
+    });
+    let is_back = new.executor != 0 || new.last_end() != pb::AttemptEnd::Lost;
+
+    state.feature_level() >= IDENTITY_LEVEL
+        && was_lost
+        && is_back
+        && (1..state.index().0).contains(&new.epoch)
 }

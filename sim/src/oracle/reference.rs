@@ -165,6 +165,7 @@ const fn leader_work(command: &LogCommand) -> Option<(&'static str, u64)> {
         // The reports of all executors may be overtaken by one entry.
         LogCommand::ReportAttempts { executor, .. }
         | LogCommand::KnowExecutor { executor, .. }
+        | LogCommand::ReportExecutor { executor, .. }
         | LogCommand::ReportImages { executor, .. } => return Some(("report", executor.0)),
         LogCommand::ExpireLeases { .. } => "expire",
         LogCommand::Place => "place",

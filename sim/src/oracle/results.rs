@@ -1,6 +1,6 @@
 //! Checks that the records of tasks follow the reports of executors, and passes on what these claim about processes.
 
-use super::{Invariant, Ledger};
+use super::{Invariant, Ledger, reading::is_resumed};
 use pb::{AttemptEnd, AttemptPhase, JobState, JobType, TaskState};
 use quorate_core::{
     command::LogCommand,
@@ -21,7 +21,11 @@ pub(super) fn check(
     before: &BTreeMap<TaskKey, pb::Task>,
     overdue: &mut BTreeSet<TaskKey>,
 ) -> Vec<Claim> {
-    let reports = if let LogCommand::ReportAttempts { reports, .. } = command { &reports[..] } else { &[] };
+    let reports = match command {
+        LogCommand::ReportAttempts { reports, .. } => &reports[..],
+        LogCommand::JoinExecutor { request, .. } => &request.results,
+        _ => &[],
+    };
     let index = state.index();
     let mut claims = Vec::new();
 
@@ -36,14 +40,20 @@ pub(super) fn check(
         let attempt = || AttemptId { task: key.clone(), epoch: Epoch(old.epoch) };
         let says = || format!("entry {index}, with {reports:?}, makes {new:?} of {old:?}");
 
-        if new.state() == TaskState::Online && old.state() != TaskState::Online {
+        if new.state() == TaskState::Online && old.state() == TaskState::Assigned {
             ledger.check(Invariant::ResultTrue, new.online_since_ms == state.time().0.max(1), says);
             claims.push(Claim::Online(index, attempt()));
         }
 
         let is_own =
             |it: &pb::AttemptKey| (&it.job, it.number, it.epoch) == (&old.job, old.number, old.epoch);
-        let ended = reports.iter().filter(|it| old.executor != 0 && it.phase() == AttemptPhase::Ended);
+        // An attempt from feature level 1 belongs to no data directory, so a registration cannot bring its result.
+        let has_directory = old.attempts.last().is_some_and(|it| it.directory != 0);
+        let is_known = has_directory || !matches!(command, LogCommand::JoinExecutor { .. });
+        let is_heard = (old.executor != 0 && is_known)
+            || is_resumed(state, Some(old), new)
+            || new.failures_total > old.failures_total;
+        let ended = reports.iter().filter(|it| is_heard && it.phase() == AttemptPhase::Ended);
         let report = ended.into_iter().find(|it| it.attempt.as_ref().is_some_and(is_own));
 
         ledger.check(Invariant::ResultTrue, follows(state, key, report, (old, new), was_overdue), says);
@@ -61,6 +71,10 @@ fn follows(
     was_overdue: bool,
 ) -> bool {
     let has_failed = new.failures_total > old.failures_total;
+    if has_failed && state.job_tail(&key.job, old.version).is_some_and(|it| it.fail_if_interrupted) {
+        // The jobs model checks that such a failure has a cause.
+        return true;
+    }
     let Some((report, job)) = report.zip(state.job(&key.job)) else { return !has_failed };
     // A cancel, or the failure of another task, may have come first.
     let is_overtaken = matches!(job.state(), JobState::Canceling | JobState::Canceled | JobState::Failed);

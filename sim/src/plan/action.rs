@@ -53,6 +53,12 @@ pub(crate) enum ActionKind {
     Upgrade { executor: u8 },
     /// On the core level, each process of an executor fails.
     Spoil { executor: u8 },
+    /// On the core level, an executor with a durable identity ends for a restart. It starts again when the action ends.
+    RestartExecutor { executor: u8 },
+    /// On the core level, the machine of an executor is switched off, so that only its data directory is left.
+    Reboot { executor: u8 },
+    /// On the core level, each readiness check on an executor fails.
+    DependencyOutage { executor: u8 },
     /// On the stack level, something happens to an etcd. The masters of a plan with this action keep their files there.
     Metastore { trouble: EtcdTrouble, luck: u32 },
     /// On the core level, each read of a master's value files takes up to so long, and so they end in any order.
@@ -155,6 +161,10 @@ pub(crate) enum JobEdit {
     Vary,
     /// Apply the job of this step, with other values in many fields.
     Invent(JobStep),
+    /// Apply the job of this step, with volumes, a readiness check, or other options that concern faults.
+    Stateful(JobStep),
+    /// List volumes, and delete one of them.
+    DeleteVolume,
 }
 
 /// The kinds of rare requests.
@@ -231,6 +241,9 @@ impl ActionKind {
             Self::Deploy { .. } => "deploy",
             Self::Upgrade { .. } => "upgrade",
             Self::Spoil { .. } => "spoil",
+            Self::RestartExecutor { .. } => "restart_executor",
+            Self::Reboot { .. } => "reboot",
+            Self::DependencyOutage { .. } => "dependency_outage",
             Self::Metastore { .. } => "metastore",
             Self::SlowReads { .. } => "slow_reads",
             Self::HangReads => "hang_reads",

@@ -25,7 +25,13 @@ pub(crate) struct Settings {
     pub(crate) clients_killed: bool,
     /// How many executors know `quorate.v2`. Those behind them run the program of version 0.3.0.
     pub(crate) new_executors: u8,
-    /// The same for the names of migration workers.
+    /// How many of those have a durable identity. Those behind them run the program of version 0.4.0.
+    pub(crate) durable_executors: u8,
+    /// How many of those were made from one image, and so begin with the same directory id.
+    pub(crate) cloned_executors: u8,
+    /// Whether that image contains a volume, so that its copies do not look like new machines.
+    pub(crate) image_has_volume: bool,
+    /// How many names of migration workers know `quorate.v2`.
     pub(crate) new_workers: u8,
     /// On the core level, the longest rest of a client between an answer and its next request, in microseconds.
     pub(crate) client_rest_us: u64,
@@ -52,6 +58,9 @@ impl Settings {
         segment_bytes: 1 << 20,
         clients_killed: false,
         new_executors: 0,
+        durable_executors: 0,
+        cloned_executors: 0,
+        image_has_volume: false,
         new_workers: 0,
         client_rest_us: Self::LONGEST_REST_US,
         clients_roam: false,

@@ -87,7 +87,7 @@ impl Recorder {
     pub(crate) fn popped_any(&mut self, time: u64, cause: u32, event: &WorldEvent) {
         match event {
             WorldEvent::Released(event) => self.popped(time, cause, event),
-            WorldEvent::Step { .. } => self.turn_to(time, cause),
+            WorldEvent::Step { .. } | WorldEvent::MachineAnswers { .. } => self.turn_to(time, cause),
         }
     }
 
@@ -229,7 +229,7 @@ impl Recorder {
         while let Some((time, cause, event)) = events.0.pop_caused() {
             match event {
                 WorldEvent::Released(event) => self.left_over(time, cause, &event),
-                WorldEvent::Step { .. } => {}
+                WorldEvent::Step { .. } | WorldEvent::MachineAnswers { .. } => {}
             }
         }
     }

@@ -19,7 +19,10 @@ pub(super) const fn client_of(kind: &ActionKind) -> Option<u8> {
         ActionKind::Rare { .. }
         | ActionKind::Deploy { .. }
         | ActionKind::Upgrade { .. }
-        | ActionKind::Spoil { .. } => None,
+        | ActionKind::Spoil { .. }
+        | ActionKind::RestartExecutor { .. }
+        | ActionKind::Reboot { .. }
+        | ActionKind::DependencyOutage { .. } => None,
         ActionKind::Metastore { .. }
         | ActionKind::Store { .. }
         | ActionKind::SlowReads { .. }

@@ -295,7 +295,7 @@ impl Simulation {
         let RunPlan { base: plan, actions, .. } = plan;
 
         let masters = MasterMachine::all(&plan);
-        let executors = ExecutorMachine::all(&plan);
+        let executors = ExecutorMachine::all(&plan, &settings);
         let operations = plan.clients.iter().flat_map(|client| &client.operations);
         let steps = operations.filter_map(|planned| match planned.operation {
             Operation::Service { step, .. } => Some(step),

@@ -10,7 +10,7 @@ use crate::{
     workloads::{
         jobs::{self, one_in, pick},
         migration::operator,
-        rare_requests, variations, website,
+        rare_requests, stateful_jobs, variations, website,
     },
 };
 use pb::{client_reply::Body, client_request::Body as Ask};
@@ -51,7 +51,10 @@ impl ActionRequest {
             | ActionKind::HangReads
             | ActionKind::LoseLeader { .. }
             | ActionKind::Decay { .. }
-            | ActionKind::Spoil { .. } => {
+            | ActionKind::Spoil { .. }
+            | ActionKind::RestartExecutor { .. }
+            | ActionKind::Reboot { .. }
+            | ActionKind::DependencyOutage { .. } => {
                 unreachable!("it is no request")
             }
             #[cfg(test)]
@@ -77,6 +80,13 @@ impl ActionRequest {
     pub(crate) fn next(&self, answer: &Answer) -> Option<Self> {
         // Like a real program, the client takes the absence of a tail for a fact.
         let tail = answer.tail.clone().unwrap_or_default();
+
+        if let Some((ActionKind::EditJob { luck, .. }, list)) =
+            self.goes_on.as_ref().zip(tail.volumes.as_ref())
+        {
+            let request = stateful_jobs::delete_volume(&mut Rng::new((*luck).into(), 7), list)?;
+            return Some(Self { request, goes_on: None, listed: Vec::new(), store_run: None });
+        }
 
         let request = match (self.goes_on.as_ref()?, answer.reply.body.as_ref()?) {
             (&ActionKind::EditJob { edit, luck, .. }, Body::Job(status)) => {
@@ -205,6 +215,15 @@ fn begin_edit(edit: JobEdit, luck: u32) -> Request {
             }
             other => other,
         },
+        JobEdit::Stateful(step) => match jobs::request(step, luck) {
+            Ask::ApplyJob(pb::ApplyJobRequest { id, specification: Some(job), .. }) => {
+                let mut definition = v2::JobDefinition::joined(job, None);
+                stateful_jobs::add_options(draws, &mut definition);
+                return apply(id, definition);
+            }
+            other => other,
+        },
+        JobEdit::DeleteVolume => return stateful_jobs::list_volumes(draws, &SERVICES),
     })
 }
 
@@ -240,7 +259,7 @@ fn edited(
             let id = if is_batch || one_in(draws, 8) { format!("copy-{}", draws.range(0, 5)) } else { id };
             return variations::apply_varied(draws, &id, &definition, listed).map(Request::V2);
         }
-        JobEdit::List | JobEdit::Invent(_) => return None,
+        JobEdit::List | JobEdit::Invent(_) | JobEdit::Stateful(_) | JobEdit::DeleteVolume => return None,
     }
     Some(apply(id, definition))
 }

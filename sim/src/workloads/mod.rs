@@ -28,6 +28,7 @@ pub(crate) mod migration;
 pub(crate) mod rare_requests;
 pub mod requests;
 pub mod segments;
+pub(crate) mod stateful_jobs;
 pub(crate) mod users;
 pub(crate) mod variations;
 pub(crate) mod vector_store;

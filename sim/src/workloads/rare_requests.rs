@@ -9,6 +9,7 @@ use crate::{
     workloads::{
         jobs::{self, one_in, pick},
         migration::operator,
+        stateful_jobs,
     },
 };
 use pb::{
@@ -94,6 +95,7 @@ pub(crate) fn second(request: RareRequest, luck: u32, answer: &Body) -> Option<R
 
     Some(Request::V2(match request {
         RareRequest::Defragment => v2::FreeCompactedRequest::default().into(),
+        RareRequest::Forged => stateful_jobs::forged(),
         RareRequest::ReadMaster => v2::NoteBackupRequest::default().into(),
         RareRequest::Users => {
             let user = pick(draws, &GUESTS).to_owned();

@@ -67,6 +67,12 @@ impl World {
                 self.spoil(executor);
                 true
             }
+            ActionKind::RestartExecutor { executor } => self.begin_restart(executor),
+            ActionKind::Reboot { executor } => self.switch_off(executor),
+            ActionKind::DependencyOutage { executor } => {
+                self.executors[usize::from(executor)].dependency_outages += 1;
+                true
+            }
             ActionKind::SlowReads { master, most_ms } => {
                 self.masters[usize::from(master)].values.slow =
                     Some((until, u64::from(most_ms) * MILLISECOND));
@@ -96,6 +102,17 @@ impl World {
             }
             ActionKind::Upgrade { executor } => self.end_upgrade(executor),
             ActionKind::Spoil { executor } => self.executors[usize::from(executor)].spoilers -= 1,
+            ActionKind::DependencyOutage { executor } => {
+                self.executors[usize::from(executor)].dependency_outages -= 1;
+            }
+            ActionKind::RestartExecutor { executor } | ActionKind::Reboot { executor } => {
+                // An agent that has not ended by now is killed.
+                if self.executors[usize::from(executor)].freezes == 0 {
+                    self.stop_agent(executor);
+                }
+                let run = self.executors[usize::from(executor)].run;
+                self.queue.push(self.time, Event::StartAgent { executor, run });
+            }
             ActionKind::Define { .. }
             | ActionKind::PlanJob { .. }
             | ActionKind::EditJob { .. }

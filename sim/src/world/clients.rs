@@ -12,15 +12,15 @@ use crate::{
     metrics::marks::SimMark,
     oracle::{
         Invariant, answers,
-        definitions::needs_v2,
+        definitions::{needs_identity, needs_v2},
         reading::{brief, refusal, request_id},
     },
     plan::{MessageKind, Settings},
-    workloads::{actions::ActionRequest, invalid_requests, vector_store::Turn},
+    workloads::{actions::ActionRequest, invalid_requests, stateful_jobs, vector_store::Turn},
 };
 use bytes::Bytes;
 use quorate_core::{
-    level::V2_LEVEL,
+    level::{IDENTITY_LEVEL, V2_LEVEL},
     types::{Index, Time},
 };
 use quorate_models::Observation;
@@ -338,10 +338,20 @@ impl World {
         if client.v2_request.as_ref().is_some_and(|request| self.store.is_wrong(request)) {
             return;
         }
+        if client.v2_request.as_ref().is_some_and(stateful_jobs::is_forged) {
+            self.ledger.check(Invariant::WrongRefused, refusal(reply).is_some(), || {
+                format!("a volume that claims to have data is answered {reply:?}")
+            });
+            return;
+        }
 
         let lacks_level = || {
             let needs_v2 = client.v2_request.as_ref().is_some_and(needs_v2_request);
-            let needed = if needs_v2 { V2_LEVEL } else { answers::level_needed(&busy.request) };
+            let needed = match &client.v2_request {
+                Some(request) if needs_identity_request(request) => IDENTITY_LEVEL,
+                _ if needs_v2 => V2_LEVEL,
+                _ => answers::level_needed(&busy.request),
+            };
             match reply.index {
                 0 => {
                     let by_any_node = needs_v2 || answers::is_stale_read(&busy.request);
@@ -383,6 +393,17 @@ impl World {
         }
         self.maybe_fork(place, reply);
         self.client_finishes(place, Some(reply));
+    }
+}
+
+/// Whether a request is about something that only executors with a durable identity have.
+fn needs_identity_request(request: &v2::Request) -> bool {
+    match &request.body {
+        Some(
+            AskV2::ApplyJob(v2::ApplyJobRequest { definition: Some(job), .. })
+            | AskV2::PlanJob(v2::PlanJobRequest { definition: Some(job), .. }),
+        ) => needs_identity(job.r#type() == v2::JobType::Batch, job),
+        body => matches!(body, Some(AskV2::ListVolumes(_) | AskV2::DeleteVolume(_))),
     }
 }
 

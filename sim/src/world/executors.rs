@@ -25,7 +25,7 @@ use quorate_proto::{
     v2,
     wire::Wire,
 };
-use std::time::Duration;
+use std::{borrow::Cow, time::Duration};
 
 const HELD_INPUTS: usize = 20_000;
 /// An agent may be late by so much, milliseconds: its clock is looked at in whole steps.
@@ -47,8 +47,9 @@ impl World {
             config.cluster = crate::plan::founders::CLUSTER;
         }
         crate::metrics::option_coverage::note_settings("executor", &config);
-        executor.agent = Some(program(config, seed, now));
-        let run = executor.run;
+        let (mut agent, run) = (program(config, seed, now), executor.run);
+        self.recover_agent(usize::from(place), &mut agent);
+        self.executors[usize::from(place)].agent = Some(agent);
         self.mark(20, place, run, &[]);
         self.line(Endpoint::Executor(place), "start", || format!("run {run}"));
         self.agent_stepped(usize::from(place));
@@ -61,13 +62,21 @@ impl World {
             return false;
         }
         executor.stop();
-        let serials: Vec<u64> = executor.processes.keys().copied().collect();
         self.mark(21, place, 0, &[]);
+        self.kill_orphans(place);
+        true
+    }
+
+    /// Kills the processes of a machine without an agent, except those that may survive it.
+    pub(super) fn kill_orphans(&mut self, place: u8) {
+        let executor = &self.executors[usize::from(place)];
+        let serials =
+            Vec::from_iter(executor.processes.keys().copied().filter(|it| !executor.may_survive(*it)));
+
         self.line(Endpoint::Executor(place), "stop", || format!("{} processes die with it", serials.len()));
         for serial in serials {
             self.kill(place, serial, SIGKILL);
         }
-        true
     }
 
     pub(super) fn step_agent(&mut self, at: usize, input: impl Into<ExecutorInput>) {
@@ -81,11 +90,22 @@ impl World {
             }
             return;
         }
-        if matches!(input, ExecutorInput::Released(AgentInput::Shutdown)) {
+        if matches!(input, ExecutorInput::Released(AgentInput::Shutdown) | ExecutorInput::ShutdownForRestart)
+        {
             agent.attempts().for_each(|(attempt, _)| self.availability.doom(&attempt));
         }
         if let Some(oracles) = &mut self.oracles {
-            oracles.agent_rules.takes((at as u8, executor.run), agent, &v1_form::of_agent_input(&input));
+            // The jobs model checks a shutdown that need not stop all tasks at once.
+            let spares = match input {
+                ExecutorInput::ShutdownForRestart if !executor.survivors.is_empty() => true,
+                ExecutorInput::ShutdownForRestart | ExecutorInput::Released(AgentInput::Shutdown) => {
+                    executor.directory.is_some() && executor.graces.values().any(|it| it.starts_first)
+                }
+                _ => false,
+            };
+            let seen =
+                if spares { Cow::Owned(AgentInput::Deadline) } else { v1_form::of_agent_input(&input) };
+            oracles.agent_rules.takes((at as u8, executor.run), agent, &seen);
         }
         agent.process(executor.clock.now(self.time), input);
         self.agent_stepped(at);
@@ -197,7 +217,10 @@ impl World {
                 }
                 return Some(Self::measured(&attempt));
             }
-            other => unreachable!("the simulator does not carry out {other:?}"),
+            ExecutorOutput::CheckReadiness { attempt, .. } => {
+                self.serials_of(at, &attempt).into_iter().for_each(|serial| self.check_readiness(at, serial));
+            }
+            other => self.carry_out_durable(at, other),
         }
         None
     }

@@ -149,7 +149,9 @@ impl World {
     /// Checks that a process which gets SIGTERM has had its stop delay.
     pub(super) fn check_stop_delay(&mut self, at: usize, serial: u64) {
         let executor = &self.executors[at];
-        let Some(process) = executor.processes.get(&serial) else { return };
+        // A task of an executor whose registration has ended has left service discovery long ago.
+        let is_registered = executor.agent.as_ref().is_some_and(|agent| agent.deadline().is_some());
+        let Some(process) = executor.processes.get(&serial).filter(|_| is_registered) else { return };
         let is_healthy = |it: &Hosted| it.health.is_none_or(|(_, most)| it.checks < most);
         let Some(hosted) = process.hosted.as_ref().filter(|it| it.has_served && is_healthy(it)) else {
             return;

@@ -11,6 +11,7 @@ mod committed;
 pub(crate) mod describe;
 mod disk_space;
 pub(crate) mod disks;
+mod durable;
 mod executors;
 mod faults;
 mod forks;
@@ -52,6 +53,7 @@ use crate::{
         event::{Events, WorldEvent},
     },
     machines::{
+        data_directory::DataDirectory,
         executor::{self, Executor},
         master::Master,
         network::Network,
@@ -194,6 +196,7 @@ impl World {
         );
         for executor in &mut executors {
             executor.reads_tails = executor.place < settings.new_executors;
+            executor.directory = DataDirectory::of(executor.place, &settings);
         }
 
         let mut oracles = oracles.then(|| Box::new(Oracles::of(&plan)));
@@ -201,7 +204,12 @@ impl World {
             oracles.reference.start_models(
                 &plan,
                 &actions,
-                Executors { name: executor::name, preparation_ms: 0, sees_requests: true },
+                Executors {
+                    name: executor::name,
+                    preparation_ms: 0,
+                    sees_requests: true,
+                    keeps_survivors: true,
+                },
             );
         }
 
@@ -344,6 +352,9 @@ impl World {
             match event {
                 WorldEvent::Released(event) => self.handle(event),
                 WorldEvent::Step { master, run, input } => self.slow_step(master, run, *input),
+                WorldEvent::MachineAnswers { executor, run, input } => {
+                    self.machine_answers(executor, run, *input);
+                }
             }
             if let Some(oracles) = &mut self.oracles {
                 oracles.reference.check_deadlines(&mut self.ledger);

@@ -88,13 +88,15 @@ impl World {
         let executor = &mut self.executors[at];
         executor.processes.insert(serial, process);
         let stop_timeout = Duration::from_millis(specification.stop_timeout_ms);
-        executor.graces.insert(serial, Grace { stop_timeout, ends: None });
+        let starts_first = tail.is_some_and(v2::JobDefinition::starts_first);
+        executor.graces.insert(serial, Grace { stop_timeout, ends: None, starts_first });
         let guard = (deadline != Time::FAR).then(|| executor.clock.true_time(deadline).max(self.time));
         let starts = self.time + (start_ms + website::start_ms(specification)) * MILLISECOND;
         self.queue.push(starts, Event::ProcessUp { executor: place, serial });
         if let Some(guard) = guard {
             self.queue.push(guard, Event::Guard { executor: place, serial });
         }
+        self.prepare_process(at, serial, (specification, tail));
         self.observe_process(place, serial, Observed::Launched);
     }
 
@@ -176,6 +178,7 @@ impl World {
         self.observe_process(place, serial, (&event).into());
         let Some(process) = self.executors[at].processes.remove(&serial) else { return };
         self.executors[at].graces.remove(&serial);
+        self.executors[at].survivors.remove(&serial);
         let unable = matches!(event, ProcessEvent::Unable { .. });
         self.marks.hit(if unable { SimMark::ProcessUnable } else { SimMark::ProcessUnstartable });
         self.mark(31, place, serial, &[]);
@@ -201,6 +204,7 @@ impl World {
         self.observe_process(place, serial, (&event).into());
         let Some(process) = self.executors[at].processes.remove(&serial) else { return };
         self.executors[at].graces.remove(&serial);
+        self.record_end(at, serial, &process, &event);
         self.mark(29, place, serial, &[]);
         self.mark_visible(Endpoint::Executor(place), || format!("{} {event:?}", process.attempt).into());
         let failed_at =

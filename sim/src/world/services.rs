@@ -36,12 +36,21 @@ impl World {
 
         if let Some(handover) = executor.handover.take() {
             let now = executor.clock.now(self.time);
-            let agent = Agent::resume(executor.config(&self.plan.executors), self.time, now, &handover)
+            let mut agent = Agent::resume(executor.config(&self.plan.executors), self.time, now, &handover)
                 .expect("a program reads its own handover");
+            if let Some(directory) = &executor.directory {
+                agent.recover(now, directory.inventory(Vec::new()));
+            }
 
             let before = Vec::from_iter(executor.agent.iter().flat_map(Agent::attempts));
+            // The broker of a JobMaster or a worker ends with the program.
+            let has_broker = |id: &AttemptId| {
+                let mut own = executor.processes.values().filter(|it| it.attempt == *id);
+                own.any(|it| it.hosted.as_ref().is_some_and(|hosted| hosted.is_master.is_some()))
+            };
             let lost = before
                 .iter()
+                .filter(|old| !has_broker(&old.0))
                 .find(|old| old.1 != pb::AttemptPhase::Parked && !agent.attempts().any(|new| new == **old));
             let is_late = executor.lease_until <= now.time;
             self.ledger.check(Invariant::RunsOn, lost.is_none() || is_late, || {

@@ -76,7 +76,8 @@ fn wrong_reason(
     let is_right = if task.state() != TaskState::Pending {
         let executor = ExecutorId(task.executor);
         let may_wait = state.is_cut_off(executor) || state.executor(executor).is_some_and(|it| it.drain != 0);
-        task.not_before_ms == 0 && (given.is_none() || may_wait)
+        let is_unready = state.readiness_failure(task).is_some() && !state.is_cut_off(executor);
+        task.not_before_ms == 0 && if is_unready { says("not ready") } else { given.is_none() || may_wait }
     } else if task.not_before_ms == u64::MAX {
         says("earlier job")
     } else if task.not_before_ms > state.time().0 {

@@ -53,6 +53,7 @@ fn check_services(judge: &mut Judge<'_>, state: &State) {
         let serves = |task: &&pb::Task| {
             task.state() == TaskState::Online
                 && task.stopping.is_empty()
+                && state.readiness_failure(task).is_none()
                 && !state.is_cut_off(ExecutorId(task.executor))
         };
         let serving = state.tasks(&id).map(|(_, task)| task).filter(serves).count() as u32;

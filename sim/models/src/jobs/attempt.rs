@@ -1,6 +1,6 @@
 //! What is known about one attempt: what the masters have said about it, and what its process has really done.
 
-use super::Job;
+use super::{Job, readiness_checks::Readiness};
 use crate::{
     job_file::JobFile,
     judge::Judge,
@@ -36,6 +36,10 @@ pub(super) struct Attempt {
     pub(super) may_kill: bool,
     /// Whether the attempt's executor had lost its lease when the masters stopped listing the attempt.
     pub(super) was_lost: bool,
+    /// Since when the masters have replaced the attempt, and let it serve on until its replacement does.
+    pub(super) holdover_since: Option<Time>,
+    /// Whether its service has had enough other tasks, or has lacked the capacity for one, since the masters asked it to stop.
+    pub(super) was_replaced: bool,
     pub(super) process: Option<Process>,
     /// A disconnected executor has restarted the process. The masters may then hear of any of its runs.
     pub(super) was_relaunched: bool,
@@ -47,7 +51,12 @@ pub(super) struct Process {
     pub(super) launched_at: Time,
     pub(super) started_at: Option<Time>,
     /// When the process first passed a health check, or started if it has none.
+    pub(super) healthy_at: Option<Time>,
+    /// When the process was first both healthy and ready.
     pub(super) ready_at: Option<Time>,
+    pub(super) readiness: Readiness,
+    /// When a restarted executor has taken the process over, unless a health check has passed since.
+    pub(super) adopted_at: Option<Time>,
     pub(super) checked_at: Option<Time>,
     failed_checks: u32,
     /// Whether the failed health checks may count as a failure of the task.
@@ -57,6 +66,8 @@ pub(super) struct Process {
     pub(super) terminated_at: Option<Time>,
     pub(super) is_killed: bool,
     pub(super) exit: Option<(Time, Exit)>,
+    /// Whether the exit is in the executor's data directory.
+    pub(super) is_recorded: bool,
 }
 
 impl Attempt {
@@ -74,6 +85,8 @@ impl Attempt {
             must_stop_since: None,
             may_kill: false,
             was_lost: false,
+            holdover_since: None,
+            was_replaced: false,
             process: None,
             was_relaunched: false,
         }
@@ -89,8 +102,9 @@ impl Attempt {
 
     /// Whether a client that reaches the process would be served.
     pub(super) fn is_serving(&self) -> bool {
-        self.live_process()
-            .is_some_and(|it| it.ready_at.is_some() && !it.is_signaled() && !it.may_be_unhealthy)
+        self.live_process().is_some_and(|it| {
+            it.ready_at.is_some() && it.readiness.is_ready() && !it.is_signaled() && !it.may_be_unhealthy
+        })
     }
 
     pub(super) fn ready_at(&self) -> Option<Time> {
@@ -119,6 +133,9 @@ impl Attempt {
     /// The masters no longer list the attempt.
     pub(super) fn release(&mut self, judge: &Judge<'_>, job: &Job) {
         self.is_listed = false;
+        if self.holdover_since.is_some() {
+            return;
+        }
         self.require_stop(judge.now);
 
         // The other tasks of a failed job still get their grace period.
@@ -131,10 +148,9 @@ impl Attempt {
     /// A paused executor learns of a failed check late, when `start_within` may be over.
     pub(super) fn note_delayed_check(&mut self, judge: &Judge<'_>) {
         let Some((process, health)) = self.process.as_mut().zip(self.file.health) else { return };
-        let Some((started_at, checked_at)) = process.started_at.zip(process.checked_at) else { return };
+        let Some((started_at, checked_at)) = process.unproven_since().zip(process.checked_at) else { return };
 
-        process.may_be_unhealthy |= process.ready_at.is_none()
-            && judge.calm.undisturbed_machine(process.machine) >= checked_at
+        process.may_be_unhealthy |= judge.calm.undisturbed_machine(process.machine) >= checked_at
             && judge.may_have_elapsed(started_at, health.start_within);
     }
 
@@ -143,23 +159,35 @@ impl Attempt {
         if event == ProcessEvent::Launched {
             self.was_relaunched |= self.process.replace(Process::new(machine, now)).is_some();
         }
-        let Some(process) = self.process.as_mut().filter(|process| process.exit.is_none()) else { return };
+        let Some(process) = self.process.as_mut() else { return };
 
         match event {
-            ProcessEvent::Launched => {}
+            ProcessEvent::ExitRecorded => process.is_recorded = true,
+            _ if process.exit.is_some() => return,
+            ProcessEvent::Launched => process.readiness = Readiness::of(&self.file, now),
             ProcessEvent::Started => {
                 process.started_at = Some(now);
-                process.ready_at = self.file.health.is_none().then_some(now);
+                process.healthy_at = self.file.health.is_none().then_some(now);
             }
             ProcessEvent::CheckPassed => {
                 process.checked_at = Some(now);
                 process.failed_checks = 0;
-                process.ready_at.get_or_insert(now);
+                process.adopted_at = None;
+                process.healthy_at.get_or_insert(now);
+            }
+            ProcessEvent::ReadinessChecked { has_passed } => process.readiness.checked(now, has_passed),
+            ProcessEvent::Adopted => {
+                (process.adopted_at, process.checked_at, process.failed_checks) = (Some(now), None, 0);
+                process.unhealthy_since = None;
+                process.readiness.start_over();
             }
             ProcessEvent::CheckFailed => process.fail_check(judge, &self.file),
             ProcessEvent::Terminated => _ = process.terminated_at.get_or_insert(now),
             ProcessEvent::Killed => process.is_killed = true,
             ProcessEvent::Exited(exit) => process.exit = Some((now, exit)),
+        }
+        if process.healthy_at.is_some() && process.readiness.has_passed {
+            process.ready_at.get_or_insert(now);
         }
     }
 }
@@ -170,7 +198,10 @@ impl Process {
             machine,
             launched_at,
             started_at: None,
+            healthy_at: None,
             ready_at: None,
+            readiness: Readiness::NONE,
+            adopted_at: None,
             checked_at: None,
             failed_checks: 0,
             may_be_unhealthy: false,
@@ -178,6 +209,7 @@ impl Process {
             terminated_at: None,
             is_killed: false,
             exit: None,
+            is_recorded: false,
         }
     }
 
@@ -185,17 +217,22 @@ impl Process {
         self.terminated_at.is_some() || self.is_killed
     }
 
+    /// Since when the process has run under its present executor without passing a health check.
+    pub(super) fn unproven_since(self) -> Option<Time> {
+        self.adopted_at.or(self.started_at.filter(|_| self.healthy_at.is_none()))
+    }
+
     fn fail_check(&mut self, judge: &Judge<'_>, file: &JobFile) {
         self.checked_at = Some(judge.now);
         self.failed_checks += 1;
-        let Some((health, started_at)) = file.health.zip(self.started_at) else { return };
+        let Some(health) = file.health else { return };
 
-        let (may_count, must_count) = if self.ready_at.is_some() {
+        let (may_count, must_count) = if let Some(since) = self.unproven_since() {
+            let is_late = judge.now.since(since) >= judge.longest(health.start_within);
+            (judge.may_have_elapsed(since, health.start_within), is_late)
+        } else {
             let is_over_limit = self.failed_checks >= health.failures;
             (is_over_limit, is_over_limit)
-        } else {
-            let is_late = judge.now.since(started_at) >= judge.longest(health.start_within);
-            (judge.may_have_elapsed(started_at, health.start_within), is_late)
         };
         self.may_be_unhealthy |= may_count;
         if must_count {

@@ -12,10 +12,7 @@ use quorate_core::{
     level::V2_LEVEL,
     types::{AttemptId, ExecutorId, JobId, Time},
 };
-use quorate_proto::{
-    v1::{ExecutorDrain, TaskState},
-    v2::RolloutKind,
-};
+use quorate_proto::{v1::ExecutorDrain, v2::RolloutKind};
 
 impl Drain {
     fn may_be_over(self, judge: &Judge<'_>) -> bool {
@@ -123,15 +120,15 @@ impl Jobs {
 
     /// Whether all tasks of a service serve, and it has to wait for no job with a lower `drain_order`.
     fn may_move_now(&self, fleet: &Failover, id: &JobId, job: &Job) -> bool {
-        let all_serve =
-            job.tasks.values().all(|task| task.status.state == TaskState::Online && !task.status.is_stopping)
-                && self.listed_attempts(id).all(|(_, attempt)| attempt.is_serving());
+        let all_serve = job.tasks.values().all(|task| task.status.is_serving())
+            && self.listed_attempts(id).all(|(_, attempt)| attempt.is_serving());
 
         let mut others =
             self.open.iter().filter(|it| emptied_since(fleet, self.attempts[it].executor).is_some());
         let comes_first = |other: &Job| other.status.file.drain_order < job.status.file.drain_order;
 
         all_serve
+            && job.status.file.volumes.is_empty()
             && (job.level >= V2_LEVEL || !job.status.file.is_applied)
             && job.status.rollout == RolloutKind::Unspecified
             && !others.any(|other| self.jobs.get(&other.task.job).is_some_and(comes_first))

@@ -3,14 +3,19 @@
 //! This file tracks the state. The others judge one kind of harm each, with the deadlines that belong to it.
 
 mod attempt;
+mod continuity;
 mod drains;
 mod outcomes;
 mod placement;
+mod readiness;
+mod readiness_checks;
+mod reruns;
 mod results;
 mod rollouts;
 mod starts;
 mod stops;
 mod versions;
+mod volumes;
 
 use crate::{
     failover::Failover,
@@ -23,7 +28,7 @@ use crate::{
 use attempt::Attempt;
 use core::time::Duration;
 use quorate_core::{
-    level::{SAFEGUARDS_LEVEL, UPDATED_DEADLINES_LEVEL, V2_LEVEL},
+    level::{IDENTITY_LEVEL, SAFEGUARDS_LEVEL, UPDATED_DEADLINES_LEVEL, V2_LEVEL},
     types::{AttemptId, Epoch, ExecutorId, Index, JobId, TaskKey, Time},
 };
 use quorate_proto::{
@@ -34,6 +39,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
+use volumes::Volumes;
 
 #[derive(Clone, Default)]
 pub(crate) struct Jobs {
@@ -46,6 +52,7 @@ pub(crate) struct Jobs {
     has_preemption: bool,
     /// The tasks whose ports are offered to service discovery.
     published: BTreeSet<TaskKey>,
+    volumes: Volumes,
 }
 
 /// Bounds on the true time at which the leader has made a decision.
@@ -109,8 +116,9 @@ struct Job {
 #[derive(Clone)]
 struct Task {
     status: TaskStatus,
-    /// When the task last entered its state.
+    /// When the task last entered its state, and the earliest time at which the leader may have decided that.
     since: Time,
+    earliest_since: Time,
     retry: Option<Retry>,
 }
 
@@ -189,6 +197,16 @@ impl TaskStatus {
     fn attempt(self) -> Option<Epoch> {
         matches!(self.state, TaskState::Assigned | TaskState::Online).then_some(self.epoch)
     }
+
+    fn is_serving(self) -> bool {
+        self.state == TaskState::Online && self.is_ready && !self.is_stopping
+    }
+
+    /// Whether a pending task has got the result of its last attempt, whose executor has returned.
+    fn shows_result_since(self, before: Self) -> bool {
+        before.state == TaskState::Pending
+            && (self.state == TaskState::Finished || self.failures_total > before.failures_total)
+    }
 }
 
 impl Jobs {
@@ -212,17 +230,24 @@ impl Jobs {
         let Some(attempt) = attempt else { return };
 
         match event {
-            ProcessEvent::Launched => self.check_rerun(judge, fleet, id),
+            ProcessEvent::Launched => {
+                self.check_forbidden_rerun(judge, id);
+                self.use_volumes(judge, fleet, machine, id);
+            }
             ProcessEvent::Terminated | ProcessEvent::Killed => {
                 stops::check_signal(judge, fleet, id, attempt, event);
-                self.check_last_copy(judge, fleet, id, event);
+                self.check_shutdown(judge, fleet, id, event);
                 self.note_drained_system_tasks(judge, fleet);
                 self.check_system_task(judge, fleet, id, event);
             }
             ProcessEvent::CheckPassed | ProcessEvent::CheckFailed => {
                 stops::check_interval(judge, id, attempt);
             }
-            ProcessEvent::Started | ProcessEvent::Exited(_) => {}
+            ProcessEvent::ReadinessChecked { .. } => readiness::check_interval(judge, id, attempt),
+            ProcessEvent::Started
+            | ProcessEvent::Adopted
+            | ProcessEvent::Exited(_)
+            | ProcessEvent::ExitRecorded => {}
         }
         let attempt = self.attempts.get_mut(id).expect("the attempt was just found");
         attempt.record(judge, machine, event);
@@ -238,6 +263,7 @@ impl Jobs {
         if let Some(request) = commit.request {
             self.take_request(judge, commit.index, request);
         }
+        self.volumes_changed(judge, fleet, &commit);
         for (task, is_published) in commit.ports {
             set_member(&mut self.published, task.clone(), is_published);
         }
@@ -255,7 +281,7 @@ impl Jobs {
             }
         }
         for (key, status) in commit.tasks {
-            self.set_task(judge, fleet, key, status, earlier.get(&key.job));
+            self.set_task(judge, fleet, key, status, (earlier.get(&key.job), commit.level));
         }
         if let Some((id, definition)) = commit.applied {
             self.check_version(judge, &id, earlier.get(&id), definition);
@@ -266,6 +292,7 @@ impl Jobs {
         }
 
         self.note_stop_causes(judge, fleet);
+        self.check_holdovers_kept(judge, fleet);
         for id in &deleted {
             self.check_deletion(judge, id, commit.request, &deleted);
         }
@@ -281,6 +308,7 @@ impl Jobs {
             stops::check_deadlines(judge, fleet, id, attempt);
             results::check_deadlines(judge, fleet, id, attempt);
             self.check_status_of_stop(judge, fleet, id, attempt);
+            self.check_readiness_deadlines(judge, fleet, id, attempt);
         }
         for (id, job) in &self.jobs {
             self.check_outcome_deadlines(judge, id, job);
@@ -289,6 +317,7 @@ impl Jobs {
         }
         self.check_placement_deadlines(judge, fleet);
         self.check_drain_deadlines(judge, fleet);
+        self.check_volume_deadlines(judge, fleet);
     }
 
     fn take_request(&mut self, judge: &Judge<'_>, index: Index, request: Accepted<'_>) {
@@ -378,7 +407,7 @@ impl Jobs {
         fleet: &Failover,
         key: &TaskKey,
         status: Option<TaskStatus>,
-        earlier: Option<&JobStatus>,
+        (earlier, level): (Option<&JobStatus>, u32),
     ) {
         let Some(job) = self.jobs.get_mut(&key.job) else { return };
         job.changed_at = judge.now;
@@ -394,6 +423,12 @@ impl Jobs {
                 results::Ending { id: &id, before: before.status, after: status, job_before: earlier };
             retry = ending.check(judge, fleet, job, attempt);
 
+            // The task of a system job is deleted while its executor is away.
+            let is_given_up = status.map_or(attempt.file.is_system && job.should_run(), |it| it.was_lost);
+            let may_serve_on =
+                level >= IDENTITY_LEVEL && attempt.file.outlives_lease && attempt.was_lost && is_given_up;
+            attempt.holdover_since =
+                (may_serve_on && !before.status.is_stopping).then(|| judge.earliest_acceptance());
             attempt.release(judge, job);
             job.progressed_at = judge.now;
             if attempt.may_have_failed() || attempt.may_have_timed_out(judge) {
@@ -407,7 +442,10 @@ impl Jobs {
         let Some(status) = status else { return };
         if let Some(epoch) = new_epoch {
             let id = AttemptId { task: key.clone(), epoch };
-            if old_epoch != new_epoch {
+            if let Some(resumed) = self.attempts.get_mut(&id).filter(|_| old_epoch != new_epoch) {
+                continuity::resume(judge, &id, resumed, status);
+                self.open.insert(id.clone());
+            } else if old_epoch != new_epoch {
                 starts::check_assignment(judge, &id, retry.take());
                 let file = job.versions.get(&status.version).unwrap_or(&job.status.file);
                 self.attempts.insert(id.clone(), Attempt::new(judge, status, Arc::clone(file)));
@@ -420,18 +458,35 @@ impl Jobs {
         }
 
         if let Some(before) = before.as_ref().filter(|_| old_epoch.is_none() || old_epoch == new_epoch) {
-            results::check_count_kept(judge, key, before.status, status);
+            let lost = AttemptId { task: key.clone(), epoch: before.status.epoch };
+            match self.attempts.get_mut(&lost).filter(|_| status.shows_result_since(before.status)) {
+                Some(attempt) => {
+                    let ending = results::Ending {
+                        id: &lost,
+                        before: before.status,
+                        after: Some(status),
+                        job_before: earlier,
+                    };
+                    retry =
+                        ending.check_late_result(judge, fleet, job, attempt).filter(|_| new_epoch.is_none());
+                }
+                None => results::check_count_kept(judge, key, before.status, status),
+            }
         }
 
-        let is_unchanged =
-            |task: &Task| (task.status.state, task.status.epoch) == (status.state, status.epoch);
-        let since = before.filter(is_unchanged).map_or(judge.now, |task| task.since);
+        let progress = |it: TaskStatus| (it.state, it.epoch, it.is_ready);
+        let is_unchanged = |task: &Task| progress(task.status) == progress(status);
+        let unchanged = before.filter(is_unchanged).map(|task| (task.since, task.earliest_since));
+        let (since, earliest_since) = unchanged.unwrap_or_else(|| (judge.now, judge.earliest_acceptance()));
         job.progressed_at = job.progressed_at.max(since);
-        job.tasks.insert(key.number, Task { status, since, retry });
+        job.tasks.insert(key.number, Task { status, since, earliest_since, retry });
 
-        if let Some(epoch) = new_epoch.filter(|_| old_epoch != new_epoch) {
-            self.check_new_dependencies(judge, &AttemptId { task: key.clone(), epoch });
+        let Some(id) = new_epoch.map(|epoch| AttemptId { task: key.clone(), epoch }) else { return };
+        if old_epoch != new_epoch && self.attempts[&id].assigned_at == judge.now {
+            self.check_new_dependencies(judge, &id);
+            self.check_rerun(judge, fleet, &id);
         }
+        readiness::check_status(judge, &id, &self.attempts[&id], status);
     }
 
     fn children<'a>(&'a self, id: &'a JobId) -> impl Iterator<Item = (&'a JobId, &'a Job)> {

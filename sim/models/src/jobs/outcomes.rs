@@ -140,8 +140,8 @@ impl Jobs {
         // The cluster chooses the timeout when it cancels a child by itself.
         let is_child = job.status.parent.is_some();
 
-        let mut own = self.open.range(super::attempts_of(id)).filter(|it| it.epoch.0 >= job.status.created.0);
-        is_forced || is_child || own.all(|attempt| self.attempts[attempt].was_lost)
+        let own = self.open.range(super::attempts_of(id)).filter(|it| it.epoch.0 >= job.status.created.0);
+        is_forced || is_child || own.map(|id| &self.attempts[id]).all(|it| it.was_lost || it.was_relaunched)
     }
 
     /// `deleted` lists all jobs that the same log entry deletes.

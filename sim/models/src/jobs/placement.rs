@@ -15,13 +15,13 @@ use std::collections::BTreeMap;
 const HANDBACK_PAUSE: Duration = Duration::from_millis(quorate_core::limits::REFUSED_WAIT_MS);
 
 impl Job {
-    fn pending_tasks(&self) -> impl Iterator<Item = (&u32, &Task)> {
+    pub(super) fn pending_tasks(&self) -> impl Iterator<Item = (&u32, &Task)> {
         let may_start = self.should_run() && !self.has_predecessor;
         self.tasks.iter().filter(move |(_, task)| may_start && task.status.state == TaskState::Pending)
     }
 
     /// How long a task may have to wait before the masters look for an executor.
-    fn delay_of(&self, judge: &Judge<'_>, task: &Task) -> Duration {
+    pub(super) fn delay_of(&self, judge: &Judge<'_>, task: &Task) -> Duration {
         let longest_backoff =
             || self.versions.values().map(|file| file.retry.backoff_max_ms).max().unwrap_or(0);
         match task.retry {
@@ -141,10 +141,17 @@ impl Jobs {
         let is_only_choice = fleet.registrations().all(|(other, it)| other == executor || it.drain.is_some())
             && self.listed_attempts(id).all(|(_, attempt)| attempt.executor == executor);
 
+        // The capacity of a restarted executor is kept for the services of its earlier registration.
+        let has_restarted =
+            fleet.registrations().any(|(other, it)| other < executor && it.machine == registration.machine);
+
         matches
+            && !(has_restarted && file.is_service)
             && registration.drain.is_none()
             && !(file.is_system || file.is_custom || file.has_ports || file.has_anti_affinity)
             && file.project.is_empty()
+            && file.volumes.is_empty()
+            && !self.has_holdover_on(id, executor)
             && (is_only_choice || !job.failed_on.contains(&executor))
     }
 }
@@ -172,6 +179,8 @@ fn kept_executor(fleet: &Failover, job: &Job, task: &Task) -> Option<ExecutorId>
         && task.status.version == job.status.version
         && file.project.is_empty()
         && !file.has_anti_affinity
+        // A volume may be in the process of being deleted.
+        && file.volumes.is_empty()
         && registration.drain.is_none()
         && registration.drain_changed_at < task.since
         && job.reconfigured_at < task.since;

@@ -1,17 +1,16 @@
 //! The status of a task follows its process: promptly, truthfully, and according to the job's retry policy.
 
-use super::{Job, Jobs, Retry, attempt::Attempt, rollouts::can_fail};
+use super::{Job, Retry, attempt::Attempt, rollouts::can_fail};
 use crate::{
     failover::Failover,
     judge::{Judge, Promise},
-    known::KnownFault,
     observation::{Exit, Scope},
     status::{JobStatus, TaskStatus},
 };
 use core::time::Duration;
 use quorate_core::{
     level::OPERATED_LEVEL,
-    types::{AttemptId, Epoch, TaskKey},
+    types::{AttemptId, TaskKey},
 };
 use quorate_proto::{
     v1::{self as pb, JobState, TaskState},
@@ -52,6 +51,9 @@ impl Ending<'_> {
 
         let after = self.after?;
         let is_counted = after.failures_total > self.before.failures_total;
+        if self.is_interrupted(attempt, after) {
+            return None;
+        }
         if !attempt.was_relaunched {
             // The first feature level blames a task for an executor that cannot start it.
             self.check_truth(judge, attempt, after, is_counted && job.level >= OPERATED_LEVEL);
@@ -82,6 +84,28 @@ impl Ending<'_> {
             backoff: backoff(&status.file.retry, after.failures),
             executor: attempt.executor,
         })
+    }
+
+    /// Like [`check`](Self::check), for an attempt that was lost before its executor returned with the result.
+    pub(super) fn check_late_result(
+        &self,
+        judge: &mut Judge<'_>,
+        fleet: &Failover,
+        job: &mut Job,
+        attempt: &mut Attempt,
+    ) -> Option<Retry> {
+        attempt.holdover_since = None;
+        // The masters do not know for how long it has run.
+        attempt.online_at = None;
+        self.check(judge, fleet, job, attempt)
+    }
+
+    /// Whether the task has failed because its job forbids a rerun, and the attempt was lost or stopped.
+    fn is_interrupted(&self, attempt: &Attempt, after: TaskStatus) -> bool {
+        let was_stopped = attempt.may_stop || attempt.process.is_none_or(|process| process.is_signaled());
+        attempt.file.fails_if_interrupted
+            && after.state == TaskState::Failed
+            && (attempt.was_lost || was_stopped)
     }
 
     /// One failure of a task of the new version fails an update.
@@ -232,25 +256,6 @@ fn backoff(policy: &pb::RetryPolicy, failures: u32) -> Duration {
     let growth = f64::from(policy.backoff_growth_percent) / 100.0;
     let grown = policy.backoff_initial_ms as f64 * growth.powf(f64::from(failures.saturating_sub(1)));
     Duration::from_millis(grown.min(policy.backoff_max_ms as f64) as u64)
-}
-
-impl Jobs {
-    /// A task that has succeeded is not started again once its executor is back and could report the result.
-    pub(super) fn check_rerun(&self, judge: &mut Judge<'_>, fleet: &Failover, id: &AttemptId) {
-        let Some(job) = self.jobs.get(&id.task.job).filter(|job| !job.status.file.is_service) else { return };
-        let first = AttemptId { task: id.task.clone(), epoch: Epoch(job.status.created.0.min(id.epoch.0)) };
-
-        for (earlier, attempt) in self.attempts.range(&first..id) {
-            let Some(process) = attempt.process else { continue };
-            let is_known = process.exit.is_some_and(|(_, exit)| exit == Exit::Success)
-                && !process.is_signaled()
-                && judge.calm.undisturbed(Scope::Executor(process.machine)) < attempt.assigned_at
-                && !fleet.has_lapsed_since(judge, process.machine, judge.now);
-            judge.check_known(KnownFault::FinishedTaskRunsAgain, !is_known, || {
-                format!("{id} starts, although {earlier} has succeeded on machine {}", process.machine)
-            });
-        }
-    }
 }
 
 pub(super) fn check_online(judge: &mut Judge<'_>, id: &AttemptId, attempt: &mut Attempt) {

@@ -96,11 +96,12 @@ impl Jobs {
             let healthy_for = Duration::from_millis(policy.healthy_for_ms);
             let mut proven = 0;
             let mut outdated = 0;
-            for (_, attempt) in self.listed_attempts(id) {
+            for (id, attempt) in self.listed_attempts(id) {
                 let ready_at =
                     if attempt.was_relaunched { Some(attempt.assigned_at) } else { attempt.ready_at() };
                 let is_proven = ready_at.is_some_and(|since| judge.may_have_elapsed(since, healthy_for));
-                proven += u32::from(is_proven && attempt.version == version);
+                let is_ready = job.tasks.get(&id.task.number).is_some_and(|task| task.status.is_ready);
+                proven += u32::from(is_proven && is_ready && attempt.version == version);
                 outdated += u32::from(attempt.version != version && attempt.must_stop_since.is_none());
             }
 
@@ -131,6 +132,7 @@ impl Jobs {
                 && id.epoch.0 > job.restart_allowed.0
                 && attempt.live_process().is_some_and(|process| !process.is_signaled())
                 && !attempt.may_stop
+                && attempt.file.readiness.is_none()
                 && attempt.online_at.is_some_and(is_proven)
         };
         let available = self.listed_attempts(id).filter(is_available).count();
@@ -178,7 +180,8 @@ impl Jobs {
         }
 
         // With all tasks online, nothing stands in the way of replacing the next one.
-        let is_online = job.tasks.values().all(|task| task.status.state == TaskState::Online);
+        let is_online =
+            job.tasks.values().all(|task| task.status.state == TaskState::Online && task.status.is_ready);
         let has_old_tasks = self
             .listed_attempts(id)
             .any(|(id, attempt)| attempt.version != status.version || id.epoch.0 < job.restart_ordered.0);

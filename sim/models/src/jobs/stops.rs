@@ -5,7 +5,6 @@ use crate::{
     failover::Failover,
     job_file::JobFile,
     judge::{Judge, Promise},
-    known::KnownFault,
     observation::{ProcessEvent, Scope},
 };
 use core::time::Duration;
@@ -13,13 +12,14 @@ use quorate_core::types::{AttemptId, Time};
 use quorate_proto::v1::{ExecutorDrain, TaskState};
 
 /// The longest time that a simulated health check takes.
-const CHECK_TIME: Duration = Duration::from_millis(50);
+pub(super) const CHECK_TIME: Duration = Duration::from_millis(50);
 
 impl Jobs {
     /// Remembers the causes that the new status gives, because a signal may arrive when they no longer hold.
     pub(crate) fn note_stop_causes(&mut self, judge: &Judge<'_>, fleet: &Failover) {
         let preemptors = self.possible_preemptors();
         self.note_drained_system_tasks(judge, fleet);
+        self.note_replacements(judge);
 
         for id in &self.open {
             let attempt = self.attempts.get_mut(id).expect("every open attempt is known");
@@ -39,45 +39,11 @@ impl Jobs {
                     || (other.project == file.project && other.priority > file.priority)
             };
             attempt.may_stop |= is_extra
+                || attempt.was_replaced
                 || attempt.version != job.status.version
                 || id.epoch.0 <= job.restart_allowed.0
                 || (project.is_preemptible && preemptors.iter().any(outranks))
                 || registration.and_then(|it| it.drain).is_some_and(|it| it.may_evict(judge, &attempt.file));
-        }
-    }
-
-    /// A healthy task of a service that has asked for more availability serves until another takes its place.
-    pub(super) fn check_last_copy(
-        &self,
-        judge: &mut Judge<'_>,
-        fleet: &Failover,
-        id: &AttemptId,
-        signal: ProcessEvent,
-    ) {
-        let attempt = &self.attempts[id];
-        let Some((job, process)) = self.jobs.get(&id.task.job).zip(attempt.live_process()) else { return };
-        let file = &job.status.file;
-        let is_wanted = job.should_run()
-            && attempt.is_serving()
-            && (file.is_system || id.task.number < file.tasks)
-            && job.reconfigured_at < attempt.assigned_at;
-        if !is_wanted || !(file.outlives_lease || file.starts_first) {
-            return;
-        }
-
-        let others = self.open.range(super::attempts_of(&id.task.job)).filter(|other| *other != id);
-        let serving = others.filter(|other| self.attempts[other].is_serving()).count() as u32;
-        let message =
-            || format!("{id} is {signal:?}, which leaves {serving} of {} tasks serving", file.tasks);
-
-        let is_executor_ending =
-            judge.calm.undisturbed(Scope::Executor(process.machine)) >= attempt.assigned_at;
-        let drain = fleet.registration(attempt.executor).and_then(|it| it.drain);
-        let is_shutdown = is_executor_ending && signal == ProcessEvent::Terminated && !self.has_preemption;
-        if is_shutdown && file.starts_first && drain.is_none_or(|it| it.mode == ExecutorDrain::Leaving) {
-            judge.check_known(KnownFault::ShutdownIgnoresStartFirst, serving >= file.tasks, message);
-        } else if !is_executor_ending && file.outlives_lease && attempt.was_lost && drain.is_none() {
-            judge.check_known(KnownFault::OnlyCopyKilledOnReturn, serving >= file.tasks, message);
         }
     }
 
@@ -156,15 +122,31 @@ pub(super) fn check_signal(
         || judge.calm.undisturbed(Scope::Executor(process.machine)) >= attempt.assigned_at
         || (has_lapsed && !attempt.file.outlives_lease)
         || registration.is_some_and(|it| it.is_rejected);
+    let has_lost_broker =
+        attempt.file.is_custom && judge.calm.undisturbed_machine(process.machine) >= attempt.assigned_at;
 
-    let has_cause = may_be_killed
+    // The end of its executor's process is no cause to stop a task that can survive that.
+    let survives = judge.settings.keeps_survivors
+        && attempt.file.outlives_lease
+        && process.started_at.is_some()
+        && process.terminated_at.is_none()
+        && registration.is_some_and(|it| it.has_identity && !it.is_rejected)
+        && judge.calm.undisturbed(Scope::Tasks(process.machine)) < attempt.assigned_at;
+
+    let has_cause = (may_be_killed && (attempt.may_kill || !survives))
         || attempt.may_stop
+        || has_lost_broker
         || process.may_be_unhealthy
         // A task that a disconnected executor has restarted must be healthy when the executor reconnects.
-        || (attempt.was_relaunched && process.ready_at.is_none())
+        || (attempt.was_relaunched && (process.ready_at.is_none() || process.adopted_at.is_some()))
         || attempt.may_have_timed_out(judge)
         || drain.is_some_and(|drain| drain.may_evict(judge, &attempt.file));
-    judge.check(Promise::StopJustified, has_cause, || {
+    let promise = if attempt.was_lost && attempt.file.outlives_lease {
+        Promise::ServesOn
+    } else {
+        Promise::StopJustified
+    };
+    judge.check(promise, has_cause, || {
         format!(
             "{id} is {signal:?} on machine {}, and no request, fault or limit explains that",
             process.machine
@@ -184,7 +166,7 @@ pub(super) fn check_signal(
 /// An online task is checked no more often than its job says.
 pub(super) fn check_interval(judge: &mut Judge<'_>, id: &AttemptId, attempt: &Attempt) {
     let Some((process, health)) = attempt.live_process().zip(attempt.file.health) else { return };
-    let Some(checked_at) = process.checked_at.filter(|_| process.ready_at.is_some()) else { return };
+    let Some(checked_at) = process.checked_at.filter(|_| process.unproven_since().is_none()) else { return };
 
     if judge.calm.undisturbed_machine(process.machine) < process.launched_at {
         let waited = judge.now.since(checked_at);
@@ -222,7 +204,9 @@ pub(super) fn check_deadlines(judge: &mut Judge<'_>, fleet: &Failover, id: &Atte
     }
 
     // The checks end when the stop delay begins.
-    if let Some((health, since)) = file.health.zip(process.checked_at.or(process.started_at)) {
+    if let Some((health, since)) =
+        file.health.zip(process.checked_at.or(process.adopted_at).or(process.started_at))
+    {
         let allowed = health.interval + CHECK_TIME + file.stop_delay;
         judge.check_deadline(Promise::Healthy, calm, (since, allowed), || format!("{id} is not checked"));
     }

@@ -77,7 +77,9 @@ fn check_pace(ledger: &mut Ledger, step: &Step<'_>, (id, job): (&JobId, &pb::Job
     let says = || describe(step, id, job);
     let online = || {
         step.after.tasks(id).filter(|(key, task)| {
-            task.state() == TaskState::Online && key.number < first_surplus(step.after, id, job)
+            task.state() == TaskState::Online
+                && step.after.readiness_failure(task).is_none()
+                && key.number < first_surplus(step.after, id, job)
         })
     };
     let counts = |task: &pb::Task| {
@@ -90,7 +92,9 @@ fn check_pace(ledger: &mut Ledger, step: &Step<'_>, (id, job): (&JobId, &pb::Job
         |key, task: &pb::Task| task.stopping.is_empty() || (is_preempted(step.after, key) && was_up(key));
     let available = online().filter(|(key, task)| is_up(key, task) && counts(task)).count() as u32;
     let stopped = Vec::from_iter(online().filter(|(key, task)| {
-        was_up(key) && !is_up(key, task) && !step.after.is_cut_off(ExecutorId(task.executor))
+        let executor = ExecutorId(task.executor);
+        let is_leaving = step.after.executor(executor).is_some_and(|it| is_shutting_down(step.after, it));
+        was_up(key) && !is_up(key, task) && !step.after.is_cut_off(executor) && !is_leaving
     }));
 
     let is_trial = job.progress().change().is_some_and(|it| it.fallback != 0);
@@ -198,10 +202,18 @@ fn has_failed(step: &Step<'_>, id: &JobId, version: u32) -> bool {
     })
 }
 
-/// Whether a task has been online for its job's `healthy_for`.
+/// Whether a task has been online and ready for its job's `healthy_for`.
 fn is_proven(state: &State, job: &pb::Job, task: &pb::Task) -> bool {
     let healthy_for_ms = job.options().update.unwrap_or_default().healthy_for_ms;
-    task.state() == TaskState::Online && task.online_since_ms + healthy_for_ms <= state.time().0
+    let key = JobId::parse(&task.job).map(|job| TaskKey { job, number: task.number });
+    let key =
+        key.filter(|key| state.job_tail(&key.job, task.version).is_some_and(|it| it.readiness.is_some()));
+    let readiness = key.and_then(|key| record::<v2::TaskReadiness>(state, &RecordId::Readiness(key)));
+
+    let since_ms = readiness.map_or(0, |it| it.since_ms).max(task.online_since_ms);
+    task.state() == TaskState::Online
+        && state.readiness_failure(task).is_none()
+        && since_ms + healthy_for_ms <= state.time().0
 }
 
 /// Whether the entry has left the trial of a service's first version as it should be.
@@ -261,11 +273,17 @@ fn is_drained(state: &State, key: &TaskKey) -> bool {
     state.task_facts(key).stop == Some(StopCause::Drained)
 }
 
+fn is_shutting_down(state: &State, executor: &pb::Executor) -> bool {
+    let identity = state.executor_identity(ExecutorId(executor.id));
+    identity.is_some_and(|it| it.shutdown() != v2::ExecutorShutdown::Unspecified)
+}
+
 /// Checks the moves that an entry has begun.
 pub(super) fn check_moves(ledger: &mut Ledger, step: &Step<'_>) {
     let state = step.after;
 
-    for executor in state.executors() {
+    // The jobs model checks the moves from an executor that is shutting down.
+    for executor in state.executors().filter(|it| !is_shutting_down(state, it)) {
         let id = ExecutorId(executor.id);
         for key in state.held(id).filter(|key| is_drained(state, key) && !is_drained(step.before, key)) {
             ledger.check(Invariant::DrainKind, !super::keeps_system_tasks(executor), || {
@@ -278,12 +296,18 @@ pub(super) fn check_moves(ledger: &mut Ledger, step: &Step<'_>) {
     }
 }
 
+fn may_stay_with_volumes(state: &State, key: &TaskKey) -> bool {
+    let tail = state.job(&key.job).and_then(|job| state.job_tail(&key.job, job.progress().version));
+    tail.is_some_and(|tail| !tail.volumes.is_empty() && tail.abandon_volumes_after_ms == 0)
+}
+
 /// Checks a task that leaves a drained executor before the deadline.
 fn check_move(ledger: &mut Ledger, state: &State, executor: ExecutorId, key: &TaskKey, own: &pb::Job) {
     let has_time = |id| state.executor(id).is_some_and(|it| state.time().0 < it.drain_deadline_ms);
     let order = |job: &pb::Job| (job.specification().is_system(), job.options().placement().drain_order);
     let is_first = state
         .held(executor)
+        .filter(|other| own.specification().is_system() || !may_stay_with_volumes(state, other))
         .filter_map(|other| job(state, other.job.as_str()))
         .all(|other| order(other) >= order(own));
     if own.specification().is_system() {

@@ -63,7 +63,7 @@ struct Step<'a> {
 
 impl Step<'_> {
     fn is_placed(&self, key: &TaskKey, task: &pb::Task) -> bool {
-        task.executor != 0 && self.before.task(key).is_none_or(|old| old.epoch != task.epoch)
+        task.executor != 0 && task.epoch == self.after.index().0 && self.before.task(key) != Some(task)
     }
 
     /// The request about jobs that the entry carries.
@@ -94,6 +94,8 @@ const fn tends(command: &LogCommand) -> bool {
                 | LogCommand::KnowExecutor { .. }
                 | LogCommand::ReportImages { .. }
                 | LogCommand::RegisterExecutor { .. }
+                | LogCommand::JoinExecutor { .. }
+                | LogCommand::DeleteVolume { .. }
                 | LogCommand::DrainExecutor { .. }
                 | LogCommand::ExpireLeases { .. }
         )
@@ -158,7 +160,12 @@ impl Declared {
         let matters = |key: &RecordId| {
             matches!(
                 key,
-                RecordId::Job(_) | RecordId::Task(_) | RecordId::Executor(_) | RecordId::Reservation(_)
+                RecordId::Job(_)
+                    | RecordId::Task(_)
+                    | RecordId::Executor(_)
+                    | RecordId::Reservation(_)
+                    | RecordId::Holdover(_)
+                    | RecordId::Volume(_)
             )
         };
         let puts_secret = matches!(command, LogCommand::Put { key, .. } if key == SECRET_KEY);

@@ -5,7 +5,7 @@ use crate::{
     metrics::situation::Situation,
     oracle::{
         Invariant, Ledger,
-        definitions::absent,
+        definitions::{absent, needs_identity},
         pages::{NO_TASK, kept_room, records, reservations, service_claims},
         reading::record,
     },
@@ -136,11 +136,17 @@ impl<'a> Contender<'a> {
         };
         let counts = |it: &&pb::TaskPorts| {
             let is_it = |job: &str, number| (job, number) == (it.job.as_str(), it.number);
+            let is_own = is_it(&self.job.id, self.key.number);
             others.iter().any(|other| is_it(&other.job.id, other.key.number))
-                || self.reserved.iter().any(|other| is_it(&other.job, other.number))
+                || (!is_own && self.reserved.iter().any(|other| is_it(&other.job, other.number)))
         };
 
-        let mut there = self.ports.iter().filter(|it| it.host == executor.host()).filter(counts);
+        let there = self.ports.iter().filter(|it| it.host == executor.host()).filter(counts);
+        let connected =
+            self.state.executors().map(|it| ExecutorId(it.id)).filter(|id| !self.state.is_cut_off(*id));
+        let holdovers =
+            connected.flat_map(|id| self.state.holdovers(id)).filter_map(|(_, it)| it.ports.as_ref());
+        let mut there = there.chain(holdovers.filter(|it| it.host == executor.host()));
         !there.any(|it| it.ports.iter().any(is_wanted))
     }
 
@@ -160,7 +166,7 @@ impl<'a> Contender<'a> {
             && executor.aside_until_ms == 0
             && [0, executor.id].contains(&self.job.progress().executor)
             && suits(&self.specification, executor)
-            && suits_tail(self.state, self.tail, executor)
+            && suits_tail(self.state, (&self.specification, self.tail), executor)
             && !others
                 .iter()
                 .any(|it| it.task.executor == executor.id && self.rules().apart.contains(&it.job.id))
@@ -172,6 +178,27 @@ impl<'a> Contender<'a> {
                 .job_facts(&self.key.job)
                 .is_none_or(|it| !it.shunned.contains(&ExecutorId(executor.id)))
             && self.has_ports(executor, others)
+            && self.finds_its_volumes(executor)
+            && self.state.holdovers(ExecutorId(executor.id)).all(|(key, _)| key != self.key)
+    }
+
+    /// Whether the task's volumes are on an executor, or may be created there.
+    fn finds_its_volumes(&self, executor: &pb::Executor) -> bool {
+        let Some(tail) = self.tail.filter(|tail| !tail.volumes.is_empty()) else { return true };
+        let number = if self.specification.is_system() { 0 } else { self.key.number };
+        let is_own = |it: &v2::VolumeName| (it.job.as_str(), it.task) == (self.key.job.as_str(), number);
+        let owner = |directory| self.state.executors().find(|it| it.directory == directory);
+
+        let allows = |volume: &v2::Volume| match volume.state() {
+            v2::VolumeState::Deleting => volume.directory != executor.directory,
+            v2::VolumeState::Attached if !self.specification.is_system() => {
+                let is_drained = owner(volume.directory).is_some_and(|it| !keeps_system_tasks(it));
+                volume.directory == executor.directory || (is_drained && tail.abandon_volumes_after_ms != 0)
+            }
+            _ => true,
+        };
+        owner(executor.directory).is_some_and(|owner| owner.id == executor.id)
+            && self.state.volumes().filter(|it| it.id.as_ref().is_some_and(is_own)).all(allows)
     }
 
     fn is_placeable(&self, state: &State, others: &[&Self]) -> bool {
@@ -193,11 +220,17 @@ pub(crate) fn suits(specification: &pb::JobSpecification, executor: &pb::Executo
 }
 
 /// Whether an executor's program and labels allow the tasks of a job with this tail.
-pub(super) fn suits_tail(state: &State, tail: Option<&v2::JobDefinition>, executor: &pb::Executor) -> bool {
+pub(super) fn suits_tail(
+    state: &State,
+    (specification, tail): (&pb::JobSpecification, Option<&v2::JobDefinition>),
+    executor: &pb::Executor,
+) -> bool {
     let Some(tail) = tail else { return true };
+    let has_identity = state.executor_identity(ExecutorId(executor.id)).is_some();
     let mut forbidden = tail.placement.iter().flat_map(|placement| absent(&placement.required));
 
     state.executor_level(ExecutorId(executor.id)) >= Some(V2_LEVEL)
+        && (has_identity || !needs_identity(specification.r#type() == pb::JobType::Batch, tail))
         && forbidden.all(|it| executor.label(&it.label).is_none())
 }
 
@@ -258,8 +291,11 @@ pub(super) fn waiting<'a>(
             .tasks(id)
             .filter(move |(_, task)| task.state() == TaskState::Pending && task.not_before_ms <= time);
         // The tasks of a job are alike, unless each has a port or an executor of its own.
-        let count =
-            if job.options().first_port == 0 && !job.specification().is_system() { 1 } else { usize::MAX };
+        let are_alike = job.options().first_port == 0
+            && !job.specification().is_system()
+            && state.job_tail(id, job.progress().version).is_none_or(|it| it.volumes.is_empty())
+            && reserved.iter().all(|it| it.job != job.id);
+        let count = if are_alike { 1 } else { usize::MAX };
 
         due.take(count).filter_map(move |(key, _)| Contender::waiting(state, key, reserved))
     })

@@ -8,7 +8,7 @@ use crate::{
     metrics::situation::Situation,
     oracle::{
         Invariant, Ledger,
-        pages::{records, reservations, service_claims},
+        pages::{holdover_room, records, reservations, service_claims},
         reading::record,
     },
 };
@@ -71,8 +71,9 @@ impl Preemption {
             return;
         }
 
-        let (claims, others): (Vec<_>, Vec<_>) =
+        let (claims, mut others): (Vec<_>, Vec<_>) =
             reservations(step.after).into_iter().partition(pb::Reservation::is_claim);
+        others.extend(holdover_room(step.after));
         let held = held(step.after, &others);
         self.check_victims(ledger, step, &held, &claims, &others);
         self.check_claims(ledger, step, &held, &claims);

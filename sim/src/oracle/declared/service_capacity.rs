@@ -53,6 +53,7 @@ pub(super) fn check(ledger: &mut Ledger, step: &Step<'_>) {
             .any(|task| task.not_before_ms > state.time().0 && task.last_executor == executor.id);
         let could_fit = left(|it| it.job.id == SITE_SERVICE) >= need
             && !backs_off
+            && [step.before, state].iter().all(|it| it.holdovers(ExecutorId(executor.id)).next().is_none())
             && suits(site.specification(), executor);
 
         let wanted = need * (dead.count() as u64).max((is_short && could_fit).into());

@@ -43,7 +43,14 @@ pub(super) fn has_no_successor(state: &State, job: &pb::Job, task: &pb::Task) ->
 
 fn matches(state: &State, job: &pb::Job, executor: &pb::Executor) -> bool {
     let tail = JobId::parse(&job.id).and_then(|id| state.job_tail(&id, job.progress().version));
-    suits(job.specification(), executor) && suits_tail(state, tail, executor) && keeps_system_tasks(executor)
+    suits(job.specification(), executor)
+        && suits_tail(state, (job.specification(), tail), executor)
+        && keeps_system_tasks(executor)
+}
+
+/// Such an executor loses its pending system tasks within one lease period.
+fn has_only_holdovers(state: &State, id: ExecutorId) -> bool {
+    state.is_cut_off(id) && state.holdovers(id).next().is_some() && state.held(id).next().is_none()
 }
 
 pub(super) fn check(ledger: &mut Ledger, step: &Step<'_>, (id, job): (&JobId, &pb::Job)) {
@@ -67,6 +74,7 @@ pub(super) fn check(ledger: &mut Ledger, step: &Step<'_>, (id, job): (&JobId, &p
         });
     }
 
+    uncovered.retain(|id| !has_only_holdovers(step.after, ExecutorId(*id)));
     ledger.check(Invariant::Covered, uncovered.is_empty(), || {
         step.says(format_args!("job {id} has no task for the executors {uncovered:?}"))
     });

@@ -133,6 +133,11 @@ impl Invariant {
             Self::SummaryTrue | Self::ExplanationTrue => Rule::ListTrue,
             Self::VersionJustified => Rule::RollsGently,
             Self::ExpiryJustified => Rule::DeathLast,
+            Self::ResultKept => Rule::ResultTrue,
+            Self::ServesOn => Rule::GuardFed,
+            Self::VolumeKept => Rule::ResourceKept,
+            Self::VolumePrompt => Rule::DoneInTime,
+            Self::ReadinessTrue => Rule::Healthy,
             Self::ExpiryPrompt
             | Self::StatusPrompt
             | Self::OutcomePrompt

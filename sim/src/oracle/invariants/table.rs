@@ -344,6 +344,11 @@ invariants! {
     SummaryTrue = "M5 lists and totals agree with the records",
     ExplanationTrue = "M5 the history, the reasons to wait and the warnings of a job agree with its tasks",
     VersionJustified = "M3 a service gets a new version exactly when its tasks have to be replaced",
+    ResultKept = "M3 a task does not run again if its executor has returned with the result, or if its job forbids that",
+    ServesOn = "M3 the end of a fault, or a shutdown, stops a serving task only when it is replaced",
+    VolumeKept = "M3 a task returns to its volumes, whose data is deleted only on request",
+    VolumePrompt = "M3 a volume is deleted or abandoned in time",
+    ReadinessTrue = "M3 the status of a task follows its readiness checks",
 
     // The contract between the core and its driver.
     Answered = "D4 a request is answered within its time",

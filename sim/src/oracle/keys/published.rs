@@ -74,6 +74,9 @@ fn withdraw(model: &mut Model, keys: Vec<(Bytes, i64)>) {
 fn entries(state: &State, key: &TaskKey) -> Option<Vec<(String, String)>> {
     let job = state.job(&key.job).filter(|job| job.progress.is_some())?;
     let task = state.task(key).filter(|it| it.state() == pb::TaskState::Online && it.stopping.is_empty())?;
+    if state.readiness_failure(task).is_some() {
+        return None;
+    }
     let ports = record::<pb::TaskPorts>(state, &RecordId::Ports(key.clone())).filter(|it| !it.stopping)?;
 
     let replaced = record::<pb::JobVersion>(state, &RecordId::JobVersion((key.job.clone(), task.version)));

@@ -165,6 +165,14 @@ impl Draft {
         0..self.plan.executors.clocks.len() as u8
     }
 
+    /// Lets at least the first three executors run the newest program.
+    pub(super) fn give_identities(&mut self) {
+        self.setting_changes.push(|settings| {
+            settings.new_executors = settings.new_executors.max(3);
+            settings.durable_executors = settings.durable_executors.max(3);
+        });
+    }
+
     pub(super) fn executor(&self) -> u8 {
         self.range(0, u64::from(self.executors().end) - 1) as u8
     }

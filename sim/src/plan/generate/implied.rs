@@ -13,6 +13,7 @@ const VALUE_FILES_STREAM: u64 = 23;
 const PROGRAMS_STREAM: u64 = 24;
 const FORKS_STREAM: u64 = 31;
 const EAGERNESS_STREAM: u64 = 41;
+const IDENTITIES_STREAM: u64 = 42;
 
 /// The percentage of seeds whose masters keep their values in files, of those whose programs can. The others can record tapes.
 const VALUE_FILES: u64 = 70;
@@ -40,6 +41,11 @@ const FIRST_WITH_FORKS: u32 = 39;
 /// The first generator whose old masters return after a recovery.
 const FIRST_WITH_OLD_MASTERS: u32 = 42;
 
+/// How many of the executors that know `quorate.v2` have a durable identity.
+const DURABLE_EXECUTORS: [u8; 6] = [0, 1, 2, PLACES as u8, PLACES as u8, PLACES as u8];
+/// The first generator with such executors.
+const FIRST_WITH_IDENTITIES: u32 = 47;
+
 fn pick<T: Copy>(draws: &mut Rng, from: &[T]) -> T {
     from[draws.range(0, from.len() as u64 - 1) as usize]
 }
@@ -61,6 +67,8 @@ impl Settings {
         let may_fork = plan.generator >= FIRST_WITH_FORKS && !plan.faults.is_empty();
         let fork_percents = if may_fork { &FORK_PERCENTS[..] } else { &[0] };
 
+        let durable = if plan.generator < FIRST_WITH_IDENTITIES { &[0][..] } else { &DURABLE_EXECUTORS };
+
         Self {
             piece_items: plan.piece_items(),
             value_files: plan.has_value_files(),
@@ -68,6 +76,9 @@ impl Settings {
             segment_bytes: [4 << 10, 64 << 10, 1 << 20][segment],
             clients_killed: plan.seed.is_multiple_of(2),
             new_executors: pick(draws, new_programs),
+            durable_executors: pick(&mut Rng::new(plan.seed, IDENTITIES_STREAM), durable),
+            cloned_executors: 0,
+            image_has_volume: false,
             new_workers: pick(draws, new_programs),
             client_rest_us: if is_eager { rest_us } else { Self::LONGEST_REST_US },
             clients_roam: is_eager && eagerness.range(0, 99) < 80,

@@ -21,7 +21,7 @@ use feature::Group;
 use swarm::Swarm;
 
 /// Increased with every change of the plans that seeds generate.
-pub const GENERATOR: u32 = 46;
+pub const GENERATOR: u32 = 47;
 
 /// The limits of generated plans.
 #[derive(Clone, Copy, Debug)]

@@ -80,6 +80,16 @@ pub(super) fn short_leases(draft: &mut Draft) {
     draft.set_lease(draft.range(250, 900));
 }
 
+/// Some machines were made from one image, which contains a data directory.
+pub(super) fn cloned_machines(draft: &mut Draft) {
+    draft.add_executors(3);
+    draft.give_identities();
+    draft.setting_changes.push(|settings| settings.cloned_executors = 3);
+    if draft.percent(50) {
+        draft.setting_changes.push(|settings| settings.image_has_volume = true);
+    }
+}
+
 pub(super) fn client_settings(draft: &mut Draft) {
     draft.new_client.session_ttl_ms = draft.pick(&[0, 1_000, 1_500, 5_000, 3_600_000]);
     draft.new_client.timeout_ms = draft.pick(&[150, 1_000, 6_000]);

@@ -101,6 +101,9 @@ impl Settings {
             segment_bytes,
             clients_killed: _,
             new_executors,
+            durable_executors,
+            cloned_executors,
+            image_has_volume: _,
             new_workers,
             client_rest_us,
             clients_roam: _,
@@ -111,6 +114,8 @@ impl Settings {
 
         range("settings.piece_items", piece_items as u64, 0, PIECE_MOST)?;
         range("settings.new_executors", new_executors.into(), 0, PLACES as u64)?;
+        range("settings.durable_executors", durable_executors.into(), 0, PLACES as u64)?;
+        range("settings.cloned_executors", cloned_executors.into(), 0, PLACES as u64)?;
         range("settings.new_workers", new_workers.into(), 0, PLACES as u64)?;
         range("settings.fork_percent", fork_percent.into(), 0, 100)?;
         range("settings.client_rest_us", client_rest_us, 1, Self::LONGEST_REST_US)?;
@@ -139,6 +144,9 @@ impl ActionKind {
             | Self::Deploy { .. }
             | Self::Upgrade { .. }
             | Self::Spoil { .. }
+            | Self::RestartExecutor { .. }
+            | Self::Reboot { .. }
+            | Self::DependencyOutage { .. }
             | Self::SlowReads { .. }
             | Self::HangReads
             | Self::LoseLeader { .. }

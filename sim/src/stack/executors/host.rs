@@ -6,16 +6,20 @@ use crate::{
         random::{Purpose, within},
         v1_form,
     },
-    machines::{clock::Clock, executor::labels},
-    oracle::{Invariant, launches, reading::brief},
+    machines::{
+        clock::Clock,
+        data_directory::{DataDirectory, FAILS_ONCE_IN, MISSING_VOLUME},
+        executor::labels,
+    },
+    oracle::{Invariant, agent_rules::attempt_id, launches, reading::brief},
     stack::Simulation,
 };
 use futures::{FutureExt as _, future::BoxFuture};
 use quorate_core::{
-    agent::ProcessEvent,
+    agent::{Inventory, ProcessEvent},
     types::{AttemptId, ExecutorId, Now, Time},
 };
-use quorate_models::Observation;
+use quorate_models::{Observation, ProcessEvent as Observed};
 use quorate_net::{
     Client,
     agent::{
@@ -29,7 +33,7 @@ use quorate_proto::{
     v1::{self as pb, client_reply::Body, client_request::Body as Ask},
     v2,
 };
-use std::{collections::BTreeMap, sync::Mutex};
+use std::{collections::BTreeMap, io, sync::Mutex};
 
 /// The machine of one run of an agent.
 pub(super) struct Host {
@@ -55,27 +59,39 @@ pub(super) struct SimulatedGuard {
     program: Tasks,
 }
 
+impl Host {
+    fn edit_directory(&self, edit: impl FnOnce(&mut DataDirectory)) {
+        let mut world = self.simulation.world();
+        edit(world.executors[self.place].directory.as_mut().expect("only such an agent writes to it"));
+    }
+}
+
+fn observe(simulation: &Simulation, observation: Observation) {
+    let world = &mut *simulation.world();
+    world.commits.reference.observe(&mut world.ledger, observation);
+}
+
 impl Machine for Host {
-    type Workplace = ();
+    type Workplace = AttemptId;
     type Guard = SimulatedGuard;
 
     fn now(&self) -> Now {
         self.clock.now(self.simulation.now())
     }
 
-    async fn prepare(&self, attempt: &Attempt) -> Result<(), ProcessEvent> {
+    async fn prepare(&self, attempt: &Attempt) -> Result<AttemptId, ProcessEvent> {
         let luck = self.simulation.world().draw(Purpose::Process, &[attempt.id.epoch.0]);
         self.simulation
             .wait_ms(if luck.is_multiple_of(16) { within(luck / 16, 50, SLOW_PREPARATION_MS) } else { 1 })
             .await;
-        Ok(())
+        Ok(attempt.id.clone())
     }
 
     fn takes_tails(&self) -> bool {
         self.reads_tails
     }
 
-    async fn prepare_full(&self, attempt: &TaskAttempt) -> Result<(), ProcessEvent> {
+    async fn prepare_full(&self, attempt: &TaskAttempt) -> Result<AttemptId, ProcessEvent> {
         {
             let mut world = self.simulation.world();
             let world = &mut *world;
@@ -87,6 +103,11 @@ impl Machine for Host {
                 attempt.tail(),
                 machine,
             );
+
+            let directory = world.executors[self.place].directory.as_mut().zip(attempt.tail());
+            if directory.is_some_and(|(it, tail)| !it.provide(&attempt.id, &attempt.specification, tail)) {
+                return Err(ProcessEvent::NotStarted { message: MISSING_VOLUME.to_owned() });
+            }
         }
         self.prepare(attempt).await
     }
@@ -94,7 +115,7 @@ impl Machine for Host {
     fn start(
         &self,
         attempt: &Attempt,
-        (): &(),
+        _: &AttemptId,
         deadline: Time,
         output: Output,
     ) -> Result<SimulatedGuard, ProcessEvent> {
@@ -113,7 +134,7 @@ impl Machine for Host {
         })
     }
 
-    fn check(&self, attempt: &Attempt, (): &()) -> BoxFuture<'static, Option<String>> {
+    fn check(&self, attempt: &Attempt, _: &AttemptId) -> BoxFuture<'static, Option<String>> {
         let simulation = self.simulation.clone();
         let attempt = attempt.id.clone();
 
@@ -125,10 +146,55 @@ impl Machine for Host {
         .boxed()
     }
 
+    fn check_readiness(&self, attempt: &AttemptId) -> BoxFuture<'static, Option<String>> {
+        let (simulation, machine, attempt) = (self.simulation.clone(), self.place as u8, attempt.clone());
+
+        async move {
+            let luck = simulation.world().draw(Purpose::Process, &[attempt.epoch.0, simulation.now(), 1]);
+            simulation.wait_ms(within(luck / FAILS_ONCE_IN, 1, 30)).await;
+
+            let has_passed = !luck.is_multiple_of(FAILS_ONCE_IN);
+            let event = Observed::ReadinessChecked { has_passed };
+            observe(&simulation, Observation::Process { machine, attempt, event });
+            (!has_passed).then(|| "its database does not answer".to_owned())
+        }
+        .boxed()
+    }
+
+    fn inventory(&self) -> Option<Inventory> {
+        let world = self.simulation.world();
+        world.executors[self.place].directory.as_ref().map(|directory| directory.inventory(Vec::new()))
+    }
+
+    async fn store_results(&self, results: Vec<pb::AttemptReport>) -> io::Result<()> {
+        self.simulation.wait_ms(1).await;
+        for attempt in results.iter().filter_map(|result| attempt_id(result.attempt.as_ref())) {
+            let (machine, event) = (self.place as u8, Observed::ExitRecorded);
+            observe(&self.simulation, Observation::Process { machine, attempt, event });
+        }
+        self.edit_directory(|directory| directory.results = results);
+        Ok(())
+    }
+
+    async fn delete_volume(&self, volume: v2::VolumeName) -> Result<(), String> {
+        self.edit_directory(|directory| directory.delete(&volume));
+        observe(
+            &self.simulation,
+            Observation::VolumeDeletion { machine: self.place as u8, volume, is_deleted: true },
+        );
+        self.simulation.wait_ms(5).await;
+        Ok(())
+    }
+
+    async fn change_directory(&self, id: u64) -> io::Result<()> {
+        self.edit_directory(|directory| directory.id = id);
+        Ok(())
+    }
+
     async fn finish(
         &self,
         mut guard: SimulatedGuard,
-        (): &(),
+        _: &AttemptId,
         reported: Option<ProcessEvent>,
     ) -> ProcessEvent {
         drop(guard.program);

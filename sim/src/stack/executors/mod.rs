@@ -12,9 +12,9 @@ pub(super) mod processes;
 use super::{Simulation, World, etcd::logins::usual_login};
 use crate::{
     common::random::{Purpose, draw},
-    machines::{clock::Clock, executor::labels},
+    machines::{clock::Clock, data_directory::DataDirectory, executor::labels},
     oracle::{Invariant, models::Executors},
-    plan::{ExecutorsPlan, Plan, founders::CLUSTER},
+    plan::{ExecutorsPlan, Plan, Settings, founders::CLUSTER},
 };
 use files::MemoryFiles;
 use host::{Host, WatchedLink};
@@ -42,7 +42,7 @@ const RESOURCES: &str = "job-resources";
 const SLOW_PREPARATION_MS: u64 = 600;
 
 pub(super) const FOR_MODELS: Executors =
-    Executors { name, preparation_ms: SLOW_PREPARATION_MS, sees_requests: false };
+    Executors { name, preparation_ms: SLOW_PREPARATION_MS, sees_requests: false, keeps_survivors: false };
 
 /// The state of a machine.
 pub(super) struct Machine {
@@ -61,6 +61,8 @@ pub(super) struct Machine {
     terminate: Option<Arc<Notify>>,
     /// Its outputs and local resources.
     pub(super) files: MemoryFiles,
+    /// `None`: its program has no durable identity.
+    pub(super) directory: Option<DataDirectory>,
     /// Its id from the last registration.
     pub(super) id: Option<ExecutorId>,
     /// The end of its lease, by its own clock, according to the masters' answers.
@@ -77,8 +79,8 @@ fn name(place: usize) -> String {
 }
 
 impl Machine {
-    pub(super) fn all(plan: &Plan) -> Vec<Self> {
-        let machine = |clock| Self {
+    pub(super) fn all(plan: &Plan, settings: &Settings) -> Vec<Self> {
+        let machine = |(clock, place)| Self {
             machine: None,
             clock: Clock::new(clock),
             run: 0,
@@ -87,10 +89,11 @@ impl Machine {
             freezes: 0,
             terminate: None,
             files: MemoryFiles::default(),
+            directory: DataDirectory::of(place, settings),
             id: None,
             lease_until: Time(0),
         };
-        plan.executors.clocks.iter().map(machine).collect()
+        plan.executors.clocks.iter().zip(0..).map(machine).collect()
     }
 
     /// Whether its agent or the whole machine is stopped.
@@ -151,14 +154,14 @@ impl World {
     }
 }
 
-fn config(place: usize, plan: &ExecutorsPlan) -> AgentConfig {
+fn config(place: usize, machine: &Machine, plan: &ExecutorsPlan) -> AgentConfig {
     AgentConfig {
         cluster: CLUSTER,
         name: name(place),
         address: format!("{}:7003", ip(place)),
         slots: plan.slots,
         labels: if plan.offers { labels(place as u8) } else { Vec::new() },
-        directory: place as u64 + 1,
+        directory: machine.directory.as_ref().map_or(place as u64 + 1, |directory| directory.id),
         heartbeat: Duration::from_millis(plan.heartbeat_ms),
         lease: plan.lease(),
         session_ms: plan.session_ms,
@@ -234,7 +237,7 @@ impl Simulation {
         let client = Client::with_credentials(&world.endpoints(), options, credentials);
 
         let parts = ExecutorParts {
-            config: config(place, &world.plan.executors),
+            config: config(place, &world.executors[place], &world.plan.executors),
             seed,
             listener,
             machine: Arc::new(host),

@@ -2,6 +2,7 @@
 
 use super::LEADER_CUT_OFF;
 use crate::plan::{
+    ActionKind,
     FaultKind::*,
     Look, Operation,
     generate::{
@@ -32,6 +33,30 @@ pub(crate) fn failures(draft: &mut Draft) {
         draft.executors().for_each(|executor| {
             draft.fault(draft.before_end(for_ms + 10), for_ms, CutExecutor { executor });
         });
+    }
+}
+
+/// Executors with a durable identity end in every way, and return before or after the end of their short leases.
+pub(crate) fn restarts(draft: &mut Draft) {
+    draft.give_identities();
+    if draft.percent(70) {
+        draft.set_lease(draft.range(600, 1_200));
+    }
+
+    let gap_ms = draft.pick(&[400, 1_200, 2_500]);
+    for at_ms in draft.times(gap_ms, 3 * gap_ms) {
+        let executor = draft.executor();
+        let for_ms = draft.pick(&[50, 300, draft.range(100, 3 * draft.lost_after_ms())]);
+
+        match draft.range(0, 9) {
+            0..2 => draft.act(at_ms, for_ms, ActionKind::RestartExecutor { executor }),
+            2..4 => draft.fault(at_ms, for_ms, AgentCrash { executor }),
+            4 => draft.act(at_ms, for_ms, ActionKind::Reboot { executor }),
+            5 => draft.fault(at_ms, for_ms, AgentShutdown { executor }),
+            6 => draft.act(at_ms, draft.range(1, 150), ActionKind::Upgrade { executor }),
+            7 => draft.executors().for_each(|executor| draft.fault(at_ms, for_ms, CutExecutor { executor })),
+            _ => draft.fault(at_ms, for_ms, CutExecutor { executor }),
+        }
     }
 }
 

@@ -200,6 +200,33 @@ pub(crate) fn steady_service(draft: &mut Draft) {
     }
 }
 
+/// Jobs with volumes, readiness checks and `disconnect`, whose dependencies fail and whose volumes are deleted.
+pub(crate) fn stateful_jobs(draft: &mut Draft) {
+    prepare(draft, 3);
+    draft.give_identities();
+
+    let client = draft.client();
+    let mix =
+        draft.subset(&[Service, Steady, Steady, Listening, System, Batch, Batch, Limited, Competing], 35);
+    let gap_ms = draft.pick(&[300, 1_000, 4_000]);
+    for at_ms in [vec![READY_MS; 3], draft.paced(gap_ms)].concat() {
+        let edit = Edit::Stateful(draft.pick(&mix));
+        draft.act(at_ms, 0, ActionKind::EditJob { client, edit, luck: draft.luck() });
+    }
+    steps(draft, &draft.subset(&[Control, Operate, Cancel, Delete, Delete, Policy], 40), 2 * gap_ms);
+
+    for at_ms in draft.paced(draft.pick(&[300, 2_000])) {
+        draft.act(at_ms, 0, ActionKind::EditJob { client, edit: Edit::DeleteVolume, luck: draft.luck() });
+    }
+    for at_ms in draft.times(1_000, 5_000) {
+        draft.act(
+            at_ms,
+            draft.range(100, 2_500),
+            ActionKind::DependencyOutage { executor: draft.executor() },
+        );
+    }
+}
+
 /// Users of `quorate.v1` and `quorate.v2` read, plan and apply the same jobs.
 pub(crate) fn definitions(draft: &mut Draft) {
     use Edit::{InV1, Keep, List, Remove, Scale, ScaleToZero};

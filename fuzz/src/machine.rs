@@ -206,6 +206,9 @@ impl Machine {
                 if !beat.images.is_empty() {
                     self.propose(LogCommand::ReportImages { executor, reports: beat.images.clone() }, None);
                 }
+                if let Some(report) = beat.report.clone() {
+                    self.propose(LogCommand::ReportExecutor { executor, incarnation, report }, None);
+                }
             }
             Some(BodyV2::WorkerHeartbeat(beat)) => {
                 self.heard = beat.clone();

@@ -4,7 +4,9 @@ use super::{Event, SERIAL, World, address_of, event::Call, master};
 use crate::{CLUSTER, choices::Choices, requests::AnyRequest};
 use prost::Message as _;
 use quorate_core::{
-    agent::{Agent, AgentConfig, AgentInput, AgentOutput, ExecutorInput, ExecutorOutput, ProcessEvent},
+    agent::{
+        Agent, AgentConfig, AgentInput, AgentOutput, ExecutorInput, ExecutorOutput, Inventory, ProcessEvent,
+    },
     offer,
     types::{AttemptId, CallKey, ExecutorId, Incarnation, Now, RequestKey, TaskKey, Time},
 };
@@ -23,7 +25,7 @@ use std::{
 struct Process {
     /// The submission of the job that it belongs to.
     serial: String,
-    /// When its guard begins to kill it.
+    /// When its guard begins to kill it. [`Time::FAR`]: its job has `disconnect`, and it needs no lease.
     guard: Time,
     /// When it was killed and is gone.
     killed: Option<Time>,
@@ -46,6 +48,8 @@ pub(crate) struct Executor {
     index: usize,
     agent: Option<Agent>,
     run: u64,
+    /// The results that the agent has stored for its next run.
+    results: Vec<pb::AttemptReport>,
     /// By the run of the agent that started them.
     processes: BTreeMap<(u64, AttemptId), Process>,
     /// Events that the agent has not received yet.
@@ -62,7 +66,7 @@ pub(crate) struct Executor {
     pub(super) observed: Vec<Observation>,
 }
 
-/// Whether an executor knows `quorate.v2`. The second one runs the program of version 0.3.0.
+/// Whether an executor knows `quorate.v2` and has a durable identity. The second one runs the program of version 0.3.0.
 const fn is_new(index: usize) -> bool {
     index == 0
 }
@@ -71,7 +75,7 @@ pub(super) fn name_of(index: usize) -> String {
     format!("e{index}")
 }
 
-fn agent_of(index: usize, run: u64, now: Now) -> Agent {
+fn agent_of(index: usize, run: u64, results: &[pb::AttemptReport], now: Now) -> Agent {
     let mut labels = offer::labels(&[pb::Amount { name: offer::CPU.to_owned(), amount: 2_000 }]);
     labels.push(pb::Pair { name: "zone".to_owned(), value: ["a", "b"][index].to_owned() });
     labels.extend(
@@ -87,18 +91,28 @@ fn agent_of(index: usize, run: u64, now: Now) -> Agent {
         labels,
         heartbeat: Duration::from_millis(100),
         lease: master::lease_times(),
+        directory: is_new(index).into(),
         ..AgentConfig::default()
     };
-    let program = if is_new(index) { Agent::start } else { Agent::new };
-    program(config, 1_000 * (index as u64 + 1) + run, now)
+    let seed = 1_000 * (index as u64 + 1) + run;
+    if !is_new(index) {
+        return Agent::new(config, seed, now);
+    }
+
+    let mut inventory = Inventory::default();
+    inventory.results = results.to_vec();
+    let mut agent = Agent::start(config, seed, now);
+    agent.recover(now, inventory);
+    agent
 }
 
 impl Executor {
     pub(crate) fn new(index: usize, now: Now) -> Self {
         Self {
             index,
-            agent: Some(agent_of(index, 1, now)),
+            agent: Some(agent_of(index, 1, &[], now)),
             run: 1,
+            results: Vec::new(),
             processes: BTreeMap::new(),
             unheard: VecDeque::new(),
             asked: BTreeMap::new(),
@@ -232,6 +246,22 @@ impl World {
                     ExecutorInput::Fetched { attempt, order, digest: Ok(format!("sha256:{order:064x}")) },
                 );
             }
+            ExecutorOutput::CheckReadiness { attempt, .. } => {
+                self.executors[index].observe(&attempt, Observed::ReadinessChecked { has_passed: true });
+                self.step_executor(index, ExecutorInput::ReadinessChecked { attempt, failure: None });
+            }
+            ExecutorOutput::StoreResults { results, .. } => self.executors[index].results = results,
+            ExecutorOutput::DeleteVolume { volume, .. } => {
+                let deletion = Observation::VolumeDeletion {
+                    machine: index as u8,
+                    volume: volume.clone(),
+                    is_deleted: true,
+                };
+                self.executors[index].observed.push(deletion);
+                self.step_executor(index, ExecutorInput::VolumeDeleted { volume, outcome: Ok(()) });
+            }
+            // The machine has no files, and its directory has a rival only if the input has made one up.
+            ExecutorOutput::KeepFiles { .. } | ExecutorOutput::ChangeDirectory { .. } => {}
             other => unreachable!("this driver does not carry out {other:?}"),
         }
     }
@@ -291,7 +321,7 @@ impl World {
                     "guards are told {deadline:?}: it is {own:?}"
                 );
                 for ((of, _), process) in &mut executor.processes {
-                    if *of == run {
+                    if *of == run && process.guard != Time::FAR {
                         process.guard = deadline;
                     }
                 }
@@ -320,7 +350,7 @@ impl World {
         let now = self.now.time;
         let serial = spec.environment.iter().find(|pair| pair.name == SERIAL);
         let serial = serial.map(|pair| pair.value.clone()).unwrap_or_default();
-        if !self.hostile {
+        if !self.hostile && deadline != Time::FAR {
             let agent = self.executors[index].agent.as_ref();
             let own = agent.and_then(Agent::deadline);
             assert!(
@@ -338,11 +368,11 @@ impl World {
         executor.processes.insert((executor.run, attempt), process);
     }
 
-    /// No other attempt of this task may have live processes.
+    /// No other attempt of this task that needs a lease may have live processes.
     fn nothing_runs_of(&self, task: &TaskKey, serial: &str) {
         for executor in &self.executors {
             for ((_, other), process) in &executor.processes {
-                let same = other.task == *task && process.serial == serial;
+                let same = other.task == *task && process.serial == serial && process.guard != Time::FAR;
                 assert!(!same, "{task} starts, and {other} runs on executor {}: {process:?}", executor.index);
             }
         }
@@ -448,7 +478,7 @@ impl World {
         executor.crash(now.time);
         if kind != 1 || !was_up {
             executor.run += 1;
-            executor.agent = Some(agent_of(index, executor.run, now));
+            executor.agent = Some(agent_of(index, executor.run, &executor.results, now));
             self.drain_executor(index);
         }
     }

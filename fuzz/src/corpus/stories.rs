@@ -12,7 +12,7 @@ use crate::{
 };
 
 #[rustfmt::skip]
-const STORIES: [(&str, &str); 16] = [
+const STORIES: [(&str, &str); 17] = [
     ("sessions-and-alarms", "put compare-and-set delete list raise-alarm put clear-alarm raise-alarm disarm-alarm open-session:1 \
         close-session:1 open-session hold-level:6 set-level:2 hold-level set-level expire"),
     ("members", "update-member prefer add-member promote:3 remove-member:3 +wait replace-member:1 +wait +replace \
@@ -45,6 +45,8 @@ const STORIES: [(&str, &str); 16] = [
     ("definitions-and-orders", "register-worker create-source start-task worker-progress skip skip:8 list-sources register name-level \
         plan-definition apply-definition report get-job apply-service apply-definition:2 list-jobs get-version apply-definition:1 \
         create-collection join +every-request"),
+    ("volumes", "join-executor apply-stateful:2 place report report-executor +wait cancel +wait report:1 delete-volume \
+        report-executor join-executor:2"),
 ];
 
 /// The stories as inputs of `command`, where requests are applied at once, and masters do only what a story says.
@@ -65,7 +67,7 @@ pub(crate) fn of_cluster() -> Vec<Seed> {
         "+replace" => [&choice::START_REPLACED[..], &choice::PASS.repeat(4)].concat(),
         "+shutdown" => [&choice::SHUT_AGENT_DOWN[..], &choice::PASS.repeat(2)].concat(),
         // The cluster has real executors.
-        "register" | "deregister" | "name-level" => Vec::new(),
+        "register" | "deregister" | "name-level" | "join-executor" | "report-executor" => Vec::new(),
         _ if OF_MASTERS.iter().any(|(known, _)| *known == name) => choice::PASS.to_vec(),
         _ => {
             let settle = if name.starts_with('&') { &[][..] } else { &choice::SETTLE };

@@ -95,7 +95,7 @@ fn cpu(variant: &mut Variant) -> Vec<pb::Amount> {
     Vec::from_iter(amount.map(|amount| pb::Amount { name: offer::CPU.into(), amount }))
 }
 
-fn registration(variant: &mut Variant) -> pb::RegisterExecutorRequest {
+pub(super) fn registration(variant: &mut Variant) -> pb::RegisterExecutorRequest {
     let name = variant.name();
     let mut labels = offer::labels(&[pb::Amount { name: offer::CPU.into(), amount: 2_000 }]);
     labels.push(pb::Pair { name: "zone".into(), value: name.clone() });

@@ -12,6 +12,7 @@ mod places;
 pub(crate) mod schema;
 mod sources;
 mod upkeep;
+mod volumes;
 
 use crate::choices::Choices;
 use prost::Message;
@@ -29,13 +30,14 @@ type KindV2 = (&'static str, fn(&State, &mut Variant) -> v2::Request);
 
 // A byte of an input chooses a kind by its place in these lists, so the corpus depends on their order.
 const FEATURES: [&[Kind]; 5] = [cluster::KINDS, keys::KINDS, jobs::KINDS, catalog::KINDS, sources::KINDS];
-const FEATURES_V2: [&[KindV2]; 6] = [
+const FEATURES_V2: [&[KindV2]; 7] = [
     definitions::KINDS,
     orders::KINDS,
     definitions::CONTAINER_KINDS,
     places::KINDS,
     upkeep::KINDS,
     schema::KINDS,
+    volumes::KINDS,
 ];
 
 const USERS: [&str; 2] = [ROOT, "ann"];

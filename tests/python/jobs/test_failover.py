@@ -144,7 +144,7 @@ def test_a_task_without_an_executor_can_be_stopped(cause):
             fleet("job cancel free")
             fleet.agent("a")
 
-        wait_until("the task ends", lambda: not sleepers(7101))
+        wait_until("the task ends", lambda: not sleepers(7101) and not processes("executor:", "task-guard"))
         assert bool(lines("asked")) == (cause != "directory")
 
 

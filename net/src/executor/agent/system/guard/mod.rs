@@ -155,8 +155,9 @@ impl Guard {
         let output = (terms.mode == Mode::Task && deadline == Time::FAR)
             .then(survival::open_output)
             .and_then(Result::ok);
-        user::switch(&mut command).map_err(unable)?;
+        let suspended = user::switch(&mut command).map_err(unable)?;
         let child = spawn(command.env_remove(cgroups::VARIABLE), terms.mode);
+        drop(suspended);
         if let Some(Err(error)) = group.as_deref().map(cgroups::leave) {
             descendants::kill_all(&mut |_, _| {});
             return Err(unable(error));

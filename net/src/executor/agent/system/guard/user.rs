@@ -7,7 +7,7 @@ use super::super::users::CAPABILITIES;
 use rustix::{
     fs::Mode,
     process::umask,
-    thread::{CapabilitySet, capabilities, set_capabilities, set_no_new_privs},
+    thread::{CapabilitySet, CapabilitySets, capabilities, set_capabilities, set_no_new_privs},
 };
 use std::{
     env,
@@ -30,9 +30,22 @@ pub(in crate::executor::agent) fn wrapped(name: &OsStr) -> OsString {
     OsString::from_iter([VARIABLE_PREFIX.as_ref(), name])
 }
 
+/// The effective capabilities that the guard does without while it starts the task. It gets them back when this is dropped,
+/// because it may need them for the data directory.
+#[must_use]
+pub(super) struct SuspendedCapabilities(CapabilitySet);
+
+impl Drop for SuspendedCapabilities {
+    fn drop(&mut self) {
+        // They are still permitted, so this does not fail. If it did, whatever needs them would report an error.
+        _ = capabilities(None)
+            .and_then(|own| set_capabilities(None, CapabilitySets { effective: self.0, ..own }));
+    }
+}
+
 /// Makes `command` start as the task's user, if the executor has named one.
-pub(super) fn switch(command: &mut Command) -> io::Result<()> {
-    let Ok(account) = env::var(ACCOUNT) else { return Ok(()) };
+pub(super) fn switch(command: &mut Command) -> io::Result<Option<SuspendedCapabilities>> {
+    let Ok(account) = env::var(ACCOUNT) else { return Ok(None) };
     let ids = account.split_once(':').and_then(|(user, group)| user.parse().ok().zip(group.parse().ok()));
     let (user, group) = ids.ok_or_else(|| io::Error::other(format!("{ACCOUNT} is {account:?}")))?;
 
@@ -54,16 +67,18 @@ pub(super) fn switch(command: &mut Command) -> io::Result<()> {
     fchown(io::stderr(), Some(user), Some(group))?;
     umask(Mode::from_raw_mode(UMASK));
     set_no_new_privs(true)?;
-    drop_capabilities()
+    drop_capabilities().map(Some)
 }
 
 /// Keeps the executor's capabilities from the task. Unless the executor is root, a change of the user clears none of them.
-fn drop_capabilities() -> io::Result<()> {
+fn drop_capabilities() -> io::Result<SuspendedCapabilities> {
     let mut own = capabilities(None)?;
+    let suspended = SuspendedCapabilities(own.effective);
 
     // The task's process enters its directory and finds its program before `exec` takes the effective ones.
     own.effective &= CapabilitySet::SETUID | CapabilitySet::SETGID | CapabilitySet::KILL;
     // What is not inheritable is not ambient either. Others that the operator has given, such as for low ports, stay.
     own.inheritable.remove(CAPABILITIES);
-    Ok(set_capabilities(None, own)?)
+    set_capabilities(None, own)?;
+    Ok(suspended)
 }

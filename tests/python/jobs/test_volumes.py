@@ -5,7 +5,8 @@ import shutil
 
 import pytest
 from fleet import has, started
-from members import wait_until
+from members import run, wait_until
+from programs import PROGRAM
 
 # Each attempt adds a line to its volume, and prints all lines.
 DB = {
@@ -122,3 +123,25 @@ def test_a_system_job_finds_its_volume_after_its_executor_has_got_a_new_id():
         fleet.agent("a")
         wait_until("the second attempt", lambda: pathlib.Path("a/volumes/db/0/data/rows").read_text() == "1\n1\n")
         assert volumes(fleet) == [("a", "in use")]
+
+
+def test_a_restore_does_not_repeat_a_deletion():
+    with started() as fleet:
+        first = fleet.agent("a")
+        apply(fleet, "1")
+        stop(first)
+        fleet("volume delete db/0/data")
+        fleet("snapshot save backup")
+
+        second = fleet.agent("a")
+        wait_until("a new volume", lambda: volumes(fleet) == [("a", "in use")])
+        rows(fleet, 1)
+        stop(second)
+
+        (master,) = fleet.masters
+        master.running.kill()
+        shutil.rmtree("m1")
+        run(PROGRAM, "snapshot", "restore", "backup", *master.running.process.args[2:])
+        fleet.start_masters()
+        fleet.agent("a")
+        wait_until("the next attempt", lambda: pathlib.Path("a/volumes/db/0/data/rows").read_text() == "1\n1\n")

@@ -3,7 +3,7 @@
 use super::{
     discovery,
     facts::{Start, Task},
-    lifecycle::readiness,
+    lifecycle::{readiness, volumes},
     placement, reconcile,
     tables::Txn,
 };
@@ -17,6 +17,7 @@ use quorate_proto::v1 as pb;
 /// Reconciles jobs after the loss of all executors, and places no task before those executors have stopped.
 pub(crate) fn fence(txn: &mut Txn<'_>, executors_stopped: ClusterTime) {
     if txn.level() >= JOBS_LEVEL {
+        volumes::forget_deletions(txn);
         reconcile::reconcile_jobs(txn);
         readiness::forget_ended(txn);
         discovery::follow(txn);

@@ -272,6 +272,15 @@ pub(crate) fn delete(txn: &mut Txn<'_>, request: &v2::DeleteVolumeRequest) -> Re
     Ok(())
 }
 
+/// Forgets the volumes that a backup lists as being deleted. Since then, the old cluster may have finished the deletion and
+/// created a volume of the same name, whose data nobody has asked to delete. An executor reports those that it still has.
+pub(crate) fn forget_deletions(txn: &mut Txn<'_>) {
+    let deleting = txn.tables().volumes.all.iter().filter(|(_, it)| it.state() == VolumeState::Deleting);
+    for id in Vec::from_iter(deleting.map(|(id, _)| id.clone())) {
+        handle(txn, &id, Event::Forgotten);
+    }
+}
+
 /// The volume that an executor's report about a deletion would change.
 pub(crate) fn changed_by(tables: &Tables, directory: u64, report: &v2::VolumeDeletion) -> Option<VolumeId> {
     let id = volume_id(report.id.as_ref(), directory)?;

@@ -22,7 +22,7 @@ pub(crate) enum Event {
     DeletionRequested,
     /// The executor has deleted the data.
     DataDeleted,
-    /// A user says that the machine is gone for good.
+    /// A user says that the machine is gone for good, or a restore has made an order to delete unsafe.
     Forgotten,
 }
 

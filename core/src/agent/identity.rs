@@ -160,6 +160,8 @@ impl Agent {
             readiness: self.attempts.readiness_reports(),
             deleted: deleted.collect(),
             asks_for_files: identity.asks_for_files,
+            seen_index: if let Stage::Serving(serving) = &self.stage { serving.seen.0 } else { 0 },
+            is_cut_off: self.is_cut_off(),
         }))
     }
 

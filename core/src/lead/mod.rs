@@ -73,6 +73,8 @@ pub struct LeaderState {
     pub(crate) worker_progress: BTreeMap<LeaseId, Vec<v2::Progress>>,
     /// What each executor has last measured, by its lease.
     pub(crate) measurements: BTreeMap<LeaseId, v2::Measurement>,
+    /// For the lease of an executor that is cut off: the applied index when this leader first heard from it again.
+    heard_again: BTreeMap<LeaseId, Index>,
 }
 
 /// The former name of [`LeaderState`].
@@ -102,6 +104,7 @@ impl LeaderState {
             worker_reports: BTreeMap::new(),
             worker_progress: BTreeMap::new(),
             measurements: BTreeMap::new(),
+            heard_again: BTreeMap::new(),
         }
     }
 
@@ -151,6 +154,7 @@ impl LeaderState {
             .keys()
             .chain(self.worker_progress.keys())
             .chain(self.measurements.keys())
+            .chain(self.heard_again.keys())
             .find(|id| state.lease(**id).is_none())
         {
             Some(id) => Err(format!("reports are kept for lease {id}, which has ended")),
@@ -204,6 +208,7 @@ impl LeaderState {
                             && state.is_cut_off(ExecutorId(executor))
                         {
                             self.leases.forget(*id);
+                            self.heard_again.remove(id);
                         }
                         self.leases.grant(now, lease);
                     }
@@ -212,6 +217,7 @@ impl LeaderState {
                         self.worker_reports.remove(id);
                         self.worker_progress.remove(id);
                         self.measurements.remove(id);
+                        self.heard_again.remove(id);
                     }
                 },
                 RecordId::KeyLease(id) => self.early_renewals.lease_changed(state, *id),
@@ -413,6 +419,25 @@ impl LeaderState {
         let reports = state.news(executor, &request.reports);
         let incarnation = Incarnation(request.incarnation);
         (!reports.is_empty()).then_some((kind, LogCommand::ReportAttempts { executor, incarnation, reports }))
+    }
+
+    /// Whether a heartbeat must not end the absence of its executor, because the log may still lack some of the executor's
+    /// results. Their tasks would be placed again at once.
+    pub(crate) fn defers_return(
+        &mut self,
+        state: &State,
+        executor: &pb::Executor,
+        (report, attempts): (&v2::ExecutorReport, &[pb::AttemptReport]),
+    ) -> bool {
+        let id = ExecutorId(executor.id);
+        if !state.is_cut_off(id) || state.write_level() < IDENTITY_LEVEL {
+            return false;
+        }
+
+        // A delayed heartbeat may have been sent before the last attempts ended.
+        let heard_again = self.heard_again.entry(LeaseId(executor.lease)).or_insert(state.index());
+        let may_be_delayed = !report.is_cut_off && report.seen_index < heard_again.0;
+        may_be_delayed || (!self.can_propose(Purpose::Report(id)) && !state.news(id, attempts).is_empty())
     }
 
     /// The command that records the level which an executor has named, unless the state has it or such a command is in flight.

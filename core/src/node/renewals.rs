@@ -65,9 +65,12 @@ impl Node {
         let ttl_ms = self.state.lease(LeaseId(executor.lease)).map_or(0, |lease| lease.ttl_ms);
         // A service keeps room on a new executor until it is known whether that reads the options of its job.
         let known = level.or(self.state.awaits_level(id).then_some(V2_LEVEL - 1));
+        let report = extension.and_then(|extension| extension.report.as_deref());
+        let is_deferred =
+            report.is_some_and(|it| lead.defers_return(&self.state, executor, (it, &request.reports)));
+        let known = known.filter(|_| !is_deferred);
         let new_level = known.and_then(|level| lead.executor_level(&self.state, (id, incarnation), level));
         let images = extension.and_then(|extension| lead.images(&self.state, id, &extension.images));
-        let report = extension.and_then(|extension| extension.report.as_deref());
         let news = report.and_then(|report| lead.executor_report(&self.state, (id, incarnation), report));
         let attempts = lead.attempt_reports(&self.state, request);
         // A task that is no longer ready must not be published when it comes online, so readiness goes first.

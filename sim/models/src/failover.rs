@@ -37,7 +37,7 @@ pub(crate) struct Registration {
     registered_at: Time,
     /// When the last heartbeat was sent that may have arrived, and the last one that was acknowledged.
     heartbeat_sent: Time,
-    renewal_sent: Time,
+    pub(crate) renewal_sent: Time,
     /// The masters wait longer for an executor whose tasks may run on without a lease.
     is_awaited: bool,
 }

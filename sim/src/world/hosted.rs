@@ -77,7 +77,10 @@ impl World {
         let machine = pb::Executor { labels: labels(place), ..Default::default() };
 
         let id = executor.agent.as_ref().and_then(|agent| agent.executor());
+        // A restarted executor restarts the failed tasks that it has adopted, even before it is registered again.
+        let is_adopting = id.is_none() && executor.directory.is_some();
         let is_own = !SYSTEM_JOBS.contains(&attempt.task.job.as_str())
+            || is_adopting
             || id.is_some_and(|id| id.0 == u64::from(attempt.task.number));
         self.ledger.check(Invariant::RightMachine, is_own && suits(specification, &machine), || {
             format!("{attempt} starts on machine {place}, executor {id:?}, with {specification:?}")

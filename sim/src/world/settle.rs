@@ -15,7 +15,7 @@ use crate::{
 use quorate_core::{
     Node,
     level::V2_LEVEL,
-    types::{Index, JobId},
+    types::{ExecutorId, Index, JobId},
 };
 use quorate_proto::v1::{self as pb, client_reply::Body, client_request::Body as Ask};
 use std::collections::BTreeSet;
@@ -384,7 +384,9 @@ impl World {
         // An executor outside of the core may never hear that it must stop a task that needs no lease.
         let is_outside =
             |id| self.executors.iter().any(|it| it.outside && it.id.is_some_and(|own| own.0 == id));
-        let is_due = |it: &pb::Reservation| !(it.forced && is_outside(it.executor));
+        let has_holdovers = |id| state.holdovers(ExecutorId(id)).next().is_some();
+        let is_due =
+            |it: &pb::Reservation| !((it.forced || has_holdovers(it.executor)) && is_outside(it.executor));
         let reserved = || kept_room(state).into_iter().find(is_due).map(|it| format!("{it:?} stays"));
         let unswept = || unswept_key(state).map(|key| format!("{key:?} stays"));
         let expired = || {

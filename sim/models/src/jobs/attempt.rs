@@ -26,6 +26,8 @@ pub(super) struct Attempt {
     pub(super) online_at: Option<Time>,
     /// Whether the masters list the attempt as assigned or online.
     pub(super) is_listed: bool,
+    /// When the masters last stopped listing the attempt.
+    pub(super) released_at: Time,
     /// Whether there has been a cause to stop the attempt.
     pub(super) may_stop: bool,
     /// For a system task: whether a drain has had a cause to stop it.
@@ -80,6 +82,7 @@ impl Attempt {
             queued_at: judge.now,
             online_at: None,
             is_listed: true,
+            released_at: Time::FAR,
             may_stop: false,
             may_be_drained: false,
             must_stop_since: None,
@@ -133,6 +136,7 @@ impl Attempt {
     /// The masters no longer list the attempt.
     pub(super) fn release(&mut self, judge: &Judge<'_>, job: &Job) {
         self.is_listed = false;
+        self.released_at = judge.now;
         if self.holdover_since.is_some() {
             return;
         }

@@ -78,9 +78,13 @@ impl Jobs {
             return;
         }
 
+        // A restart of the executor does not wait for the tasks that survive it.
+        let is_drained = fleet.registration(attempt.executor).is_some_and(|it| it.drain.is_some());
+        let may_be_restart = judge.settings.keeps_survivors && !is_drained;
         let other = self.open.iter().find(|other| {
             let other = &self.attempts[other];
             other.executor == attempt.executor
+                && !(may_be_restart && other.file.outlives_lease)
                 && other.is_listed
                 && !other.file.is_system
                 && other.live_process().is_some_and(|it| it.started_at.is_some() && !it.is_killed)

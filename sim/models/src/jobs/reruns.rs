@@ -29,7 +29,11 @@ impl Jobs {
         let executor = self.attempts[id].executor;
         let machine =
             fleet.registration(executor).filter(|_| executor >= attempt.executor).and_then(|it| it.machine);
-        let has_lease = !fleet.has_lapsed_since(judge, process.machine, judge.earliest_acceptance());
+        // Delayed heartbeats can renew a lease, and yet lack the result.
+        let is_heard =
+            fleet.registration(attempt.executor).is_none_or(|it| it.renewal_sent >= attempt.released_at);
+        let has_lease =
+            is_heard && !fleet.has_lapsed_since(judge, process.machine, judge.earliest_acceptance());
         let is_back = (has_lease || machine == Some(process.machine))
             && fleet.has_always_joined_since(process.machine, attempt.executor);
         judge.check(Promise::ResultKept, !is_back, || {

@@ -49,8 +49,8 @@ fn matches(state: &State, job: &pb::Job, executor: &pb::Executor) -> bool {
 }
 
 /// Such an executor loses its pending system tasks within one lease period.
-fn has_only_holdovers(state: &State, id: ExecutorId) -> bool {
-    state.is_cut_off(id) && state.holdovers(id).next().is_some() && state.held(id).next().is_none()
+fn is_absent_and_idle(state: &State, id: ExecutorId) -> bool {
+    state.is_cut_off(id) && state.held(id).next().is_none()
 }
 
 pub(super) fn check(ledger: &mut Ledger, step: &Step<'_>, (id, job): (&JobId, &pb::Job)) {
@@ -74,7 +74,7 @@ pub(super) fn check(ledger: &mut Ledger, step: &Step<'_>, (id, job): (&JobId, &p
         });
     }
 
-    uncovered.retain(|id| !has_only_holdovers(step.after, ExecutorId(*id)));
+    uncovered.retain(|id| !is_absent_and_idle(step.after, ExecutorId(*id)));
     ledger.check(Invariant::Covered, uncovered.is_empty(), || {
         step.says(format_args!("job {id} has no task for the executors {uncovered:?}"))
     });

@@ -246,7 +246,7 @@ fn speaks_for_executor(request: &AnyRequest) -> bool {
         AnyRequest::V1(it) => {
             matches!(it.body, Some(Request::Heartbeat(_) | Request::DeregisterExecutor(_)))
         }
-        AnyRequest::V2(it) => matches!(it.body, Some(BodyV2::Heartbeat(_))),
+        AnyRequest::V2(it) => matches!(it.body, Some(BodyV2::Heartbeat(_) | BodyV2::RegisterExecutor(_))),
     }
 }
 

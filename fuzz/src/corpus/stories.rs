@@ -12,7 +12,7 @@ use crate::{
 };
 
 #[rustfmt::skip]
-const STORIES: [(&str, &str); 17] = [
+const STORIES: [(&str, &str); 16] = [
     ("sessions-and-alarms", "put compare-and-set delete list raise-alarm put clear-alarm raise-alarm disarm-alarm open-session:1 \
         close-session:1 open-session hold-level:6 set-level:2 hold-level set-level expire"),
     ("members", "update-member prefer add-member promote:3 remove-member:3 +wait replace-member:1 +wait +replace \
@@ -33,7 +33,9 @@ const STORIES: [(&str, &str); 17] = [
         start-worker stop-worker report:11 forget-worker remove-resource garbage cleaned fail report:3 delete-job set-type:1 delete-type:1"),
     ("collections", "timestamps raise-bound ids create-collection create-partition assign seal report-rows drop-partition drop-collection \
         clean-catalog list-collections create-tenant drop-tenant configure unconfigure"),
-    ("participants", "register-participant:2 place define place define:1 place define:2 assign statistics place define:3 register-participant \
+    ("volumes-and-participants", "join-executor apply-stateful:2 place report report-executor +wait cancel +wait report:1 \
+        delete-volume report-executor join-executor:2 \
+        register-participant:2 place define place define:1 place define:2 assign statistics place define:3 register-participant \
         place tick:1 remove-participant read-feed"),
     ("channels-and-places", "configure-ticks create-collection join join:1 tend-catalog load place-segments assign seal +clock \
         participant-heartbeat report-channel report-channel report-copies get-routes replace-segments report-copies report-copies \
@@ -45,8 +47,6 @@ const STORIES: [(&str, &str); 17] = [
     ("definitions-and-orders", "register-worker create-source start-task worker-progress skip skip:8 list-sources register name-level \
         plan-definition apply-definition report get-job apply-service apply-definition:2 list-jobs get-version apply-definition:1 \
         create-collection join +every-request"),
-    ("volumes", "join-executor apply-stateful:2 place report report-executor +wait cancel +wait report:1 delete-volume \
-        report-executor join-executor:2"),
 ];
 
 /// The stories as inputs of `command`, where requests are applied at once, and masters do only what a story says.

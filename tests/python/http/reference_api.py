@@ -16,7 +16,8 @@ PROTOS = ROOT / "proto/proto"
 # The services by area, in the order of the page. Every service is either here or in INTERNAL.
 AREAS = {
     "Keys and coordination": "v1.KeyValueStore v1.Sessions v1.Timestamps v1.Configuration",
-    "Jobs and executors": "v2.Jobs v1.Jobs v1.JobControl v1.JobOperations v2.Fleet v1.Fleet v2.Volumes v1.BrokerService",
+    "Jobs and executors": """v2.Jobs v1.Jobs v1.JobControl v1.JobOperations v2.Fleet v1.Fleet v2.Volumes
+        v1.BrokerService""",
     "Cluster administration": "v1.Cluster v1.Overview v2.Doctor v2.Backups v2.Simulations v1.Users v2.Logins",
     "Vector databases": """v1.Collections v2.Collections v1.Segments v2.Segments v1.Participants v2.Participants
         v2.Ticks v1.Feeds v2.Channels v2.QueryNodes v2.Routes v1.Tenants""",

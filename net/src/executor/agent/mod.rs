@@ -25,6 +25,7 @@ mod clock;
 mod contact;
 mod error;
 mod event;
+mod launch;
 mod link;
 mod logs;
 #[doc(hidden)]
@@ -40,13 +41,19 @@ mod system;
 
 pub use clock::{now, time};
 pub use error::AgentError;
+#[cfg(madsim)]
+pub use launch::simulated::{Launch, Launcher};
+pub use launch::{
+    arguments::ContainerEngine,
+    user_pool::{Account, TaskUsers},
+};
 pub use link::MasterLink;
 pub use logs::LogStore;
 #[doc(hidden)]
 pub use runtime::{ExecutorParts, run_executor};
 #[cfg(not(madsim))]
 pub use system::{
-    Account, AgentRuntimeConfig, CgroupChoice, ContainerEngine, GuardCommand, Guarded, HostConfig, Left,
-    ObjectStore, Restart, RestartStep, TaskUsers, ignores_hangup, own_address, remove_tree, run_agent,
-    run_agent_on, run_agent_with, run_guard, run_guard_os,
+    AgentRuntimeConfig, CgroupChoice, GuardCommand, Guarded, HostConfig, Left, ObjectStore, Restart,
+    RestartStep, ignores_hangup, own_address, remove_tree, run_agent, run_agent_on, run_agent_with,
+    run_guard, run_guard_os,
 };

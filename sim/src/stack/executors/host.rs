@@ -1,6 +1,6 @@
 //! What the real runtime of an executor gets from the simulator: its machine, and a link to the masters that is watched.
 
-use super::{SLOW_PREPARATION_MS, job_type, output::Writer};
+use super::{SLOW_PREPARATION_MS, job_type, launches::Launches, output::Writer};
 use crate::{
     common::{
         random::{Purpose, within},
@@ -23,7 +23,7 @@ use quorate_models::{Observation, ProcessEvent as Observed};
 use quorate_net::{
     Client,
     agent::{
-        MasterLink,
+        Launch, Launcher, MasterLink,
         machine::{Attempt, BrokerAccess, Guard, Machine, Order, Output, TaskAttempt},
     },
     engine::Role,
@@ -33,7 +33,11 @@ use quorate_proto::{
     v1::{self as pb, client_reply::Body, client_request::Body as Ask},
     v2,
 };
-use std::{collections::BTreeMap, io, sync::Mutex};
+use std::{
+    collections::BTreeMap,
+    io,
+    sync::{Arc, Mutex},
+};
 
 /// The machine of one run of an agent.
 pub(super) struct Host {
@@ -44,6 +48,13 @@ pub(super) struct Host {
     pub(super) reads_tails: bool,
     /// The tokens that attempts were given, until these are discarded.
     pub(super) tokens: Mutex<BTreeMap<AttemptId, BrokerAccess>>,
+    pub(super) launches: Mutex<Launches>,
+}
+
+pub(super) struct Workplace {
+    attempt: AttemptId,
+    /// Holds the attempt's user.
+    _launch: Option<Arc<Launch>>,
 }
 
 /// The connection to the guard of a simulated process.
@@ -72,26 +83,26 @@ fn observe(simulation: &Simulation, observation: Observation) {
 }
 
 impl Machine for Host {
-    type Workplace = AttemptId;
+    type Workplace = Workplace;
     type Guard = SimulatedGuard;
 
     fn now(&self) -> Now {
         self.clock.now(self.simulation.now())
     }
 
-    async fn prepare(&self, attempt: &Attempt) -> Result<AttemptId, ProcessEvent> {
+    async fn prepare(&self, attempt: &Attempt) -> Result<Workplace, ProcessEvent> {
         let luck = self.simulation.world().draw(Purpose::Process, &[attempt.id.epoch.0]);
         self.simulation
             .wait_ms(if luck.is_multiple_of(16) { within(luck / 16, 50, SLOW_PREPARATION_MS) } else { 1 })
             .await;
-        Ok(attempt.id.clone())
+        Ok(Workplace { attempt: attempt.id.clone(), _launch: None })
     }
 
     fn takes_tails(&self) -> bool {
         self.reads_tails
     }
 
-    async fn prepare_full(&self, attempt: &TaskAttempt) -> Result<AttemptId, ProcessEvent> {
+    async fn prepare_full(&self, attempt: &TaskAttempt) -> Result<Workplace, ProcessEvent> {
         {
             let mut world = self.simulation.world();
             let world = &mut *world;
@@ -109,17 +120,19 @@ impl Machine for Host {
                 return Err(ProcessEvent::NotStarted { message: MISSING_VOLUME.to_owned() });
             }
         }
-        self.prepare(attempt).await
+        let launch = lock(&self.launches).prepare(&self.simulation, attempt);
+        self.prepare(attempt).await.map(|workplace| Workplace { _launch: launch, ..workplace })
     }
 
     fn start(
         &self,
         attempt: &Attempt,
-        _: &AttemptId,
+        _: &Workplace,
         deadline: Time,
         output: Output,
     ) -> Result<SimulatedGuard, ProcessEvent> {
         let (sender, reports) = mpsc::unbounded_channel();
+        let deadline = Launcher::carry_deadline(deadline).expect("a guard can read its arguments");
         let serial = self.simulation.start_process(self.place, attempt, deadline, sender);
         lock(&self.tokens).extend(attempt.broker.clone().map(|access| (attempt.id.clone(), access)));
 
@@ -134,7 +147,7 @@ impl Machine for Host {
         })
     }
 
-    fn check(&self, attempt: &Attempt, _: &AttemptId) -> BoxFuture<'static, Option<String>> {
+    fn check(&self, attempt: &Attempt, _: &Workplace) -> BoxFuture<'static, Option<String>> {
         let simulation = self.simulation.clone();
         let attempt = attempt.id.clone();
 
@@ -146,7 +159,7 @@ impl Machine for Host {
         .boxed()
     }
 
-    fn check_readiness(&self, attempt: &AttemptId) -> BoxFuture<'static, Option<String>> {
+    fn check_readiness(&self, Workplace { attempt, .. }: &Workplace) -> BoxFuture<'static, Option<String>> {
         let (simulation, machine, attempt) = (self.simulation.clone(), self.place as u8, attempt.clone());
 
         async move {
@@ -178,6 +191,7 @@ impl Machine for Host {
 
     async fn delete_volume(&self, volume: v2::VolumeName) -> Result<(), String> {
         self.edit_directory(|directory| directory.delete(&volume));
+        lock(&self.launches).volume_deleted(&volume);
         observe(
             &self.simulation,
             Observation::VolumeDeletion { machine: self.place as u8, volume, is_deleted: true },
@@ -194,7 +208,7 @@ impl Machine for Host {
     async fn finish(
         &self,
         mut guard: SimulatedGuard,
-        _: &AttemptId,
+        _: &Workplace,
         reported: Option<ProcessEvent>,
     ) -> ProcessEvent {
         drop(guard.program);
@@ -220,11 +234,13 @@ impl Machine for Host {
 
 impl Guard for SimulatedGuard {
     async fn order(&mut self, order: Order) {
+        let order = Launcher::carry_order(order).expect("a guard can read every order");
         self.simulation.world().order(self.serial, order);
     }
 
     async fn report(&mut self) -> Option<ProcessEvent> {
-        let report = self.reports.recv().await?;
+        let report =
+            Launcher::carry_event(self.reports.recv().await?).expect("an executor can read every report");
 
         if matches!(report, ProcessEvent::Started) {
             self.writing.spawn(self.writer.clone().write_some());

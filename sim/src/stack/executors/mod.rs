@@ -6,6 +6,7 @@
 pub(super) mod files;
 mod host;
 pub(super) mod job_type;
+mod launches;
 pub(super) mod output;
 pub(super) mod processes;
 
@@ -228,6 +229,7 @@ impl Simulation {
             clock: machine.clock.clone(),
             reads_tails,
             tokens: Default::default(),
+            launches: launches::Launches::new(place).into(),
         };
         world.tell_executor(place, "start", || format!("run {run}"));
 

@@ -1,7 +1,6 @@
 //! Finds the addresses at which others reach an executor and its tasks.
 
-use super::environment;
-use crate::executor::agent::machine::TaskAttempt;
+use crate::executor::agent::{launch::environment, machine::TaskAttempt};
 use quorate_proto::{v1 as pb, v2};
 use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},

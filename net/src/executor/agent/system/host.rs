@@ -5,9 +5,8 @@ use super::{
     container::ContainerEngine,
     object_store::ObjectStore,
     restart::Restart,
-    users::TaskUsers,
 };
-use crate::executor::agent::error::AgentError;
+use crate::executor::agent::{error::AgentError, launch::user_pool::TaskUsers};
 use quorate_core::offer::{self, CPU, MEMORY};
 use quorate_proto::v1 as pb;
 use std::{io, path::PathBuf};

@@ -23,11 +23,9 @@ mod volumes;
 
 pub use address::own_address;
 pub use cgroups::CgroupChoice;
-pub use container::ContainerEngine;
 pub use guard::{GuardCommand, Guarded, ignores_hangup, run_guard, run_guard_os};
 pub use host::HostConfig;
 pub use object_store::ObjectStore;
 pub use remove::{Left, remove_tree};
 pub use restart::{Restart, RestartStep};
 pub use run::{AgentRuntimeConfig, run_agent, run_agent_on, run_agent_with};
-pub use users::{Account, TaskUsers};

@@ -12,19 +12,22 @@ use super::{
     cgroups::{self, Group},
     container::{Container, Containers},
     data::{IdentityFiles, WorkDirectories, make_place, make_private, make_reachable, tell},
-    environment::Environment,
     fault::{is_of_the_machine, not_started},
     guard::{GuardCommand, Mode, Terms, enclosure, user},
     health, inputs,
     remove::remove_tree,
     restart::Restarter,
     usage::{Meter, Root},
-    users::{TaskUser, UserPool},
     volumes::Volumes,
 };
 use crate::{
     executor::agent::{
         clock,
+        launch::{
+            environment::Environment,
+            protocol::event_of,
+            user_pool::{TaskUser, UserPool},
+        },
         machine::{Attempt, Loan, Machine, Output, TaskAttempt},
     },
     shared::{
@@ -38,7 +41,7 @@ use quorate_core::{
     types::{AttemptId, ExecutorId, Now, Time},
 };
 use quorate_proto::{v1 as pb, v2};
-use running::{Pipes, RunningGuard, event_of, keep, orphaned};
+use running::{Pipes, RunningGuard, keep, orphaned};
 use rustix::process::{Pid, Signal};
 use std::{
     collections::BTreeSet,

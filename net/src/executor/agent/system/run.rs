@@ -10,12 +10,12 @@ use super::{
     object_store,
     process::{Adopted, Processes, Remains},
     restart::{self, Findings, Inheritance, RestartStep, Restarter},
-    users::UserPool,
     volumes::Volumes,
 };
 use crate::{
     executor::agent::{
         error::AgentError,
+        launch::user_pool::UserPool,
         link::MasterLink,
         machine::Bucket,
         runtime::{ExecutorParts, run_executor},
@@ -306,7 +306,7 @@ fn terms(AgentRuntimeConfig { agent, listen, data, .. }: &AgentRuntimeConfig, ho
         "lease": [agent.lease.check, agent.lease.kill],
         "cgroup": format!("{:?}", host.cgroup),
         "task_users": host.users.as_ref().map(|users| &users.ids),
-        "containers": host.containers.map(super::ContainerEngine::name),
+        "containers": host.containers.map(container::ContainerEngine::name),
         "object_store": host.object_store.as_ref().map(super::ObjectStore::url),
     })
 }

@@ -8,9 +8,11 @@ use super::{
     data::{make_private, make_reachable},
     fault::not_started,
     remove::remove_tree,
-    users::{TaskUser, UserPool},
 };
-use crate::executor::agent::machine::TaskAttempt;
+use crate::executor::agent::{
+    launch::user_pool::{TaskUser, UserPool},
+    machine::TaskAttempt,
+};
 use quorate_core::{agent::ProcessEvent, command::is_volume_name, types::JobId};
 use quorate_proto::{message, v1 as pb, v2};
 use std::{

@@ -2,10 +2,7 @@
 //!
 //! An unknown error is the job's, if the engine works otherwise. The opposite would let one bad image rest all executors in turn.
 
-use super::{
-    super::fault::not_started,
-    engine::{ContainerEngine, EngineError},
-};
+use super::{super::fault::not_started, ContainerEngine, engine::EngineError};
 use quorate_core::agent::ProcessEvent;
 
 /// Parts of errors about the job's command, user or limits. These may quote any text, so they are looked for first.

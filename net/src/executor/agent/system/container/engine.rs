@@ -1,7 +1,10 @@
 //! The command line of podman or docker. It has the executor's environment, and never a variable of a job.
 
 use super::super::{guard::may_kill_others, object_store};
-use crate::shared::limits::ENGINE_CALL;
+use crate::{
+    executor::agent::launch::arguments::{ContainerEngine, Enforcement},
+    shared::limits::ENGINE_CALL,
+};
 use rustix::process::{PidfdFlags, getpid, pidfd_open};
 use serde_json::Value;
 use std::{
@@ -23,23 +26,6 @@ const NOT_IN_MOUNTS: [char; 4] = [',', ':', '"', '\n'];
 const EMPTY_IMAGE: &str = "localhost/quorate-empty:1";
 const EMPTY_ARCHIVE: [u8; 1024] = [0; 1024];
 const ABSENT_COMMAND: &str = "/absent-on-purpose";
-
-/// The program that runs the tasks of jobs with an image. It is found in the executor's `PATH`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum ContainerEngine {
-    /// `podman`, with or without root.
-    Podman,
-    /// `docker`, with a daemon on this machine.
-    Docker,
-}
-
-/// Which limits an engine can enforce.
-#[derive(Clone, Copy, Debug, Default, serde::Serialize, serde::Deserialize)]
-pub(in crate::executor::agent) struct Enforcement {
-    pub(super) cpu: bool,
-    pub(super) memory: bool,
-}
 
 impl Enforcement {
     /// The resources that are not enforced, if there are any.

@@ -1,9 +1,6 @@
 //! Fetches images, as the `pull` of their jobs says.
 
-use super::{
-    blame::refused,
-    engine::{ContainerEngine, EngineError},
-};
+use super::{ContainerEngine, blame::refused, engine::EngineError};
 use crate::shared::{
     limits::{ENGINE_CALL, IMAGE_PULL},
     rt::lock,

@@ -4,22 +4,23 @@ use super::{
     super::{
         cgroups::killed_for_memory,
         data::tell,
-        environment::Environment,
         fault::not_started,
         guard::{Enclosure, REMOVE},
         health::{self, Verdict},
         inputs,
         remove::remove_tree,
     },
-    Containers, arguments,
+    ContainerEngine, Containers,
     blame::{refused, start_refused},
     checks::Checks,
-    engine::{self, ContainerEngine, EngineError},
+    engine::{self, EngineError},
     listening::listens,
-    variables::Variables,
 };
 use crate::{
-    executor::agent::machine::TaskAttempt,
+    executor::agent::{
+        launch::{arguments, environment::Environment, variables::Variables},
+        machine::TaskAttempt,
+    },
     shared::{
         limits::{CONTAINER_LOOK, CONTAINER_REMOVALS, ENGINE_BRIEF_CALL, ENGINE_CALL, START_ALONE},
         rt,

@@ -9,17 +9,15 @@
 //! containers/NAME/variables  the task's environment, until the container is created
 //! ```
 
-mod arguments;
 mod blame;
 mod checks;
 mod engine;
 mod images;
 mod instance;
 mod listening;
-mod variables;
+mod proxies;
 
-pub use engine::ContainerEngine;
-pub(super) use engine::Enforcement;
+pub(super) use crate::executor::agent::launch::arguments::{ContainerEngine, Enforcement};
 pub(super) use instance::{Container, LentContainer};
 
 use super::{

@@ -3,13 +3,13 @@
 use super::{Pipes, Processes, RunningGuard, Workplace};
 use crate::{
     executor::agent::{
+        launch::user_pool::{TaskUser, UserPool},
         logs::name_of,
         machine::{Loan, Output, TaskAttempt},
         system::{
             cgroups::Group,
             container::{Container, LentContainer},
             usage::{Root, Tree},
-            users::{TaskUser, UserPool},
         },
     },
     shared::rt::lock,

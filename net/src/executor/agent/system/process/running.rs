@@ -1,6 +1,7 @@
 //! The executor's end of a guard: its orders, its reports and its task's output.
 
 use crate::executor::agent::{
+    launch::protocol::event_of,
     machine::{Guard, Order, Output},
     system::{
         container::Container,
@@ -120,21 +121,6 @@ impl RunningGuard {
             self.process = Some(process);
         }
         Some(event_of(report))
-    }
-}
-
-pub(super) fn event_of(report: Report) -> ProcessEvent {
-    match report {
-        Report::Started { .. } => ProcessEvent::Started,
-        Report::Exited { code } => {
-            ProcessEvent::Ended { end: pb::AttemptEnd::Exited, code, message: String::new() }
-        }
-        Report::Signaled { signal } => {
-            let message = format!("ended by signal {signal}");
-            ProcessEvent::Ended { end: pb::AttemptEnd::Signaled, code: signal, message }
-        }
-        Report::NotStarted { message } => not_started(false, message),
-        Report::Unable { message } => not_started(true, message),
     }
 }
 

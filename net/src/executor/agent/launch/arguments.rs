@@ -1,9 +1,25 @@
 //! The arguments with which an engine creates a container. What a job says is the value of a flag, or follows `--`.
 
-use super::engine::{ContainerEngine, Enforcement};
 use quorate_core::offer::{CPU, MEMORY};
 use quorate_proto::{v1 as pb, v2};
 use std::path::Path;
+
+/// The program that runs the tasks of jobs with an image. It is found in the executor's `PATH`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ContainerEngine {
+    /// `podman`, with or without root.
+    Podman,
+    /// `docker`, with a daemon on this machine.
+    Docker,
+}
+
+/// Which limits an engine can enforce.
+#[derive(Clone, Copy, Debug, Default, serde::Serialize, serde::Deserialize)]
+pub(crate) struct Enforcement {
+    pub(crate) cpu: bool,
+    pub(crate) memory: bool,
+}
 
 /// Where a container has its job's files and secrets.
 const FILES: &str = "/quorate";
@@ -31,7 +47,7 @@ const FOR_PODMAN: [&str; 4] = [
 ];
 
 /// The flags that do not depend on the job. Each form of the mount fails if `files` is missing, which killing depends on.
-pub(super) fn fixed(engine: ContainerEngine, files: &Path) -> Vec<String> {
+pub(crate) fn fixed(engine: ContainerEngine, files: &Path) -> Vec<String> {
     let files = files.display();
     let (own, mount) = match engine {
         ContainerEngine::Podman => (&FOR_PODMAN[..], format!("--volume={files}:{FILES}:ro,Z")),
@@ -41,7 +57,7 @@ pub(super) fn fixed(engine: ContainerEngine, files: &Path) -> Vec<String> {
 }
 
 /// Mounts the volumes that are in `directory`. No form creates a missing volume.
-pub(super) fn volumes(engine: ContainerEngine, directory: &Path, volumes: &[v2::VolumeMount]) -> Vec<String> {
+pub(crate) fn volumes(engine: ContainerEngine, directory: &Path, volumes: &[v2::VolumeMount]) -> Vec<String> {
     let mount = |volume: &v2::VolumeMount| {
         let source = directory.join(&volume.name);
         match engine {
@@ -54,7 +70,7 @@ pub(super) fn volumes(engine: ContainerEngine, directory: &Path, volumes: &[v2::
     volumes.iter().map(mount).collect()
 }
 
-pub(super) fn limits(resources: &[pb::Amount], enforcement: Enforcement) -> Vec<String> {
+pub(crate) fn limits(resources: &[pb::Amount], enforcement: Enforcement) -> Vec<String> {
     let flags = resources.iter().flat_map(|pb::Amount { name, amount }| match name.as_str() {
         // Unlike `--cpus`, a quota may exceed the machine's processors, as the executor's `resources` may.
         CPU if enforcement.cpu => {
@@ -70,19 +86,19 @@ pub(super) fn limits(resources: &[pb::Amount], enforcement: Enforcement) -> Vec<
 }
 
 /// The number of each port on the host, and inside the container.
-pub(super) fn port_numbers(ports: &[v2::Port]) -> impl Iterator<Item = (u32, u32)> {
+pub(crate) fn port_numbers(ports: &[v2::Port]) -> impl Iterator<Item = (u32, u32)> {
     ports.iter().map(|port| (port.number, if port.container == 0 { port.number } else { port.container }))
 }
 
 /// A job does not name the protocol of a port, so both are published.
-pub(super) fn ports(ports: &[v2::Port]) -> impl Iterator<Item = String> {
+pub(crate) fn ports(ports: &[v2::Port]) -> impl Iterator<Item = String> {
     port_numbers(ports).flat_map(|(host, inside)| {
         ["tcp", "udp"].map(|protocol| format!("--publish={host}:{inside}/{protocol}"))
     })
 }
 
 /// The last arguments: the entrypoint, the image and the command.
-pub(super) fn program(engine: ContainerEngine, container: &v2::Container, argv: &[String]) -> Vec<String> {
+pub(crate) fn program(engine: ContainerEngine, container: &v2::Container, argv: &[String]) -> Vec<String> {
     let entrypoint = container.entrypoint.first().map(|first| match engine {
         // Podman reads the value as a list if it can.
         ContainerEngine::Podman => format!("--entrypoint={}", serde_json::json!([first])),

@@ -1,28 +1,21 @@
 //! How a task's variables reach its container. In the engine's environment they would act on the engine, and its arguments are
 //! public. So they go into a file, which has one line for each and knows no quoting.
 
-use super::super::environment::Environment;
-use std::{
-    env,
-    ffi::{OsStr, OsString},
-    fs,
-    path::PathBuf,
-};
-
-const PROXIES: [&str; 5] = ["HTTP_PROXY", "HTTPS_PROXY", "FTP_PROXY", "NO_PROXY", "ALL_PROXY"];
+use super::environment::Environment;
+use std::ffi::OsString;
 
 /// A task's variables, in the forms that an engine takes.
 #[derive(Debug, Default)]
-pub(super) struct Variables {
+pub(crate) struct Variables {
     /// The content for `--env-file`.
-    pub(super) file: String,
+    pub(crate) file: String,
     /// Arguments for the values of several lines. No secret is among them.
-    pub(super) arguments: Vec<String>,
+    pub(crate) arguments: Vec<String>,
 }
 
 impl Variables {
     /// The error names a variable that cannot be passed, and never shows a value.
-    pub(super) fn new(environment: &Environment, secrets: &[(String, OsString)]) -> Result<Self, String> {
+    pub(crate) fn new(environment: &Environment, secrets: &[(String, OsString)]) -> Result<Self, String> {
         let mut variables = Self::default();
 
         for (name, value) in &environment.0 {
@@ -48,33 +41,6 @@ impl Variables {
             }
         }
         Ok(variables)
-    }
-
-    /// Docker gives a container the proxies of the executor's `config.json`, whose addresses may have passwords. Only an argument keeps
-    /// each out; a line of the file does not.
-    pub(super) fn keep_out_proxies(
-        &mut self,
-        environment: &Environment,
-        secrets: &[(String, OsString)],
-    ) -> Result<(), String> {
-        let folder = env::var_os("DOCKER_CONFIG")
-            .map(PathBuf::from)
-            .or_else(|| Some(env::home_dir()?.join(".docker")));
-        let settings = folder.and_then(|folder| fs::read_to_string(folder.join("config.json")).ok());
-        if !settings.is_some_and(|settings| settings.contains("\"proxies\"")) {
-            return Ok(());
-        }
-
-        for name in PROXIES.into_iter().flat_map(|name| [name.to_owned(), name.to_lowercase()]) {
-            if secrets.iter().any(|(secret, _)| *secret == name) {
-                return Err(format!(
-                    "secret {name}: docker would replace it by the executor's proxy: give it a path"
-                ));
-            }
-            let value = environment.0.get(OsStr::new(&name)).cloned().unwrap_or_default();
-            self.arguments.push(format!("--env={name}={}", value.display()));
-        }
-        Ok(())
     }
 }
 

@@ -1,0 +1,60 @@
+//! The environment variables of an attempt's processes.
+
+use crate::executor::{
+    agent::machine::TaskAttempt,
+    engine::{ADDRESS_VARIABLE, TOKEN_VARIABLE},
+};
+use std::{collections::BTreeMap, ffi::OsString, path::Path};
+
+/// Variables by their names. A later value replaces an earlier one.
+#[derive(Default)]
+pub(crate) struct Environment(pub(crate) BTreeMap<OsString, OsString>);
+
+impl Environment {
+    /// Makes the attempt's directory its home, unless it inherits the executor's and can use that.
+    pub(crate) fn set_home(&mut self, attempt: &TaskAttempt, directory: &Path, is_other_user: bool) {
+        if is_clean(attempt) || is_other_user {
+            self.set("HOME", directory);
+        }
+        if is_other_user {
+            // Programs fall back to these when their user is not in `/etc/passwd`.
+            self.set("USER", attempt.id.task.job.as_str());
+            self.set("LOGNAME", attempt.id.task.job.as_str());
+        }
+    }
+
+    /// Adds the job's own variables, its secrets, and those that name the attempt.
+    pub(crate) fn add_own(&mut self, attempt: &TaskAttempt, secrets: &[(String, OsString)]) {
+        attempt.definition.environment.iter().for_each(|pair| self.set(&pair.name, &pair.value));
+        secrets.iter().for_each(|(name, value)| self.set(name, value));
+
+        if let Some(broker) = &attempt.broker {
+            self.set(ADDRESS_VARIABLE, &broker.address);
+            self.set(TOKEN_VARIABLE, &broker.token);
+        }
+        if port(attempt) != 0 {
+            self.set("PORT", port(attempt).to_string());
+        }
+
+        self.set("QUORATE_JOB", attempt.id.task.job.as_str());
+        self.set("QUORATE_TASK", attempt.id.task.number.to_string());
+        self.set("QUORATE_EPOCH", attempt.id.epoch.to_string());
+        self.set("QUORATE_EXECUTOR", attempt.executor.to_string());
+    }
+
+    fn set(&mut self, name: &str, value: impl Into<OsString>) {
+        self.0.insert(name.into(), value.into());
+    }
+}
+
+pub(crate) fn is_clean(attempt: &TaskAttempt) -> bool {
+    !attempt.definition.inherit_environment
+}
+
+/// The port that follows from the job's `first_port`; 0 if it has none.
+pub(crate) fn port(attempt: &TaskAttempt) -> u32 {
+    match attempt.definition.first_port {
+        0 => 0,
+        first => first.saturating_add(attempt.id.task.number),
+    }
+}

@@ -1,6 +1,7 @@
 //! `cargo planted mutants`: draws mechanical changes of the core at random, builds them into one simulator,
 //! and lets that simulator score them.
 
+mod changes;
 mod sites;
 
 use crate::{
@@ -8,6 +9,7 @@ use crate::{
     bugs::{Bug, Edit},
     copy, simulator,
 };
+use changes::Changes;
 use sites::Site;
 use std::{
     collections::BTreeMap,
@@ -62,24 +64,27 @@ impl Mutant {
 struct Options {
     draw: u64,
     sample: u64,
+    /// Only the lines that are new since this commit get mutants.
+    since: Option<String>,
     rest: Vec<String>,
 }
 
 impl Options {
     fn parse(arguments: &[String]) -> Result<Self, String> {
-        let (mut draw, mut sample, mut rest) = (None, DEFAULT_SAMPLE, Vec::new());
+        let (mut draw, mut sample, mut since, mut rest) = (None, DEFAULT_SAMPLE, None, Vec::new());
 
         let mut arguments = arguments.iter();
         while let Some(argument) = arguments.next() {
             let (flag, inline) =
                 argument.split_once('=').map_or((&**argument, None), |(flag, it)| (flag, Some(it)));
-            let mut number = || {
-                let value = inline.or_else(|| arguments.next().map(String::as_str)).unwrap_or_default();
+            let mut value = || inline.or_else(|| arguments.next().map(String::as_str)).unwrap_or_default();
+            let number = |value: &str| {
                 value.parse::<u64>().map_err(|_| format!("{flag} is {value:?}: it must be a whole number"))
             };
             match flag {
-                "--draw" => draw = Some(number()?),
-                "--sample" => sample = number()?,
+                "--draw" => draw = Some(number(value())?),
+                "--sample" => sample = number(value())?,
+                "--since" => since = Some(value().to_owned()),
                 _ => rest.push(argument.clone()),
             }
         }
@@ -88,7 +93,7 @@ impl Options {
         if !(1..=10_000).contains(&sample) {
             return Err(format!("--sample is {sample}: it must be from 1 to 10000"));
         }
-        Ok(Self { draw, sample, rest })
+        Ok(Self { draw, sample, since, rest })
     }
 }
 
@@ -96,10 +101,21 @@ impl Options {
 pub(crate) fn prepare(places: &Places, arguments: &[String]) -> Result<Command, String> {
     let options = Options::parse(arguments)?;
     let mut candidates = all(&places.root)?;
-    shuffle(&mut candidates, options.draw);
-    eprintln!("drawing {} of {} possible mutants, and building them", options.sample, candidates.len());
+    if let Some(commit) = &options.since {
+        let changes = Changes::since(&places.root, commit)?;
+        candidates.retain(|it| changes.contains(&it.file, it.site.line));
+        if candidates.is_empty() {
+            return Err(format!(
+                "--since is {commit:?}: no line of the core that is new since then has a mutant"
+            ));
+        }
+    }
 
-    let mut command = Command::new(build(places, candidates, options.sample as usize)?);
+    shuffle(&mut candidates, options.draw);
+    let count = candidates.len().min(options.sample as usize);
+    eprintln!("drawing {count} of {} possible mutants, and building them", candidates.len());
+
+    let mut command = Command::new(build(places, candidates, count)?);
     if options.rest.first().is_none_or(|first| first.starts_with('-')) {
         command.arg("mutants");
     }
@@ -210,7 +226,8 @@ mod tests {
     #[test]
     fn options_are_divided_between_this_program_and_the_simulator() {
         let rest = vec!["--seeds".to_owned(), "0..9".to_owned()];
-        assert_eq!(parse("--seeds 0..9 --draw=7 --sample 3"), Ok(Options { draw: 7, sample: 3, rest }));
+        let expected = Options { draw: 7, sample: 3, since: Some("main".to_owned()), rest };
+        assert_eq!(parse("--seeds 0..9 --draw=7 --since main --sample 3"), Ok(expected));
 
         for (line, flag) in
             [("--sample 3", "--draw"), ("--draw x", "--draw"), ("--draw 1 --sample 0", "--sample")]

@@ -26,6 +26,8 @@ pub const CONTAINERS_UNENFORCED: &str = "quorate/containers-unenforced";
 pub const PROJECT: &str = "quorate/project=";
 /// The message with which an executor reports an attempt that was stopped before any process of it ran.
 pub(crate) const NEVER_STARTED: &str = "stopped before it was started";
+/// The message with which an executor reports an attempt that it has killed because its guard had died.
+pub const GUARD_KILLED: &str = "its guard was killed";
 const AMOUNT_OF: &str = "quorate/has/";
 
 /// Thousandths of a processor.

@@ -153,6 +153,9 @@ pub const HOLDOVER_MS: u64 = 86_400_000;
 /// How long an executor that is shutting down waits for the replacements of its start-first tasks, in
 /// milliseconds.
 pub const SHUTDOWN_DRAIN_MS: u64 = 120_000;
+/// How late the end of a wait for volumes must be noticed to count as a stall of the masters, and how much longer the
+/// task then waits at most, in milliseconds.
+pub const VOLUME_WAIT_AFTER_STALL_MS: (u64, u64) = (1_000, 10_000);
 /// Maximum number of volumes of one task.
 pub const TASK_VOLUMES: usize = 8;
 /// Maximum number of volumes in a cluster. A job that would exceed it is rejected.

@@ -153,8 +153,11 @@ pub(crate) fn registration(command: &LogCommand) -> Option<&pb::RegisterExecutor
 /// with that attempt's result.
 pub(crate) fn is_resumed(state: &State, old: Option<&pb::Task>, new: &pb::Task) -> bool {
     let was_lost = old.is_none_or(|old| {
-        old.executor == 0
-            && (old.epoch == 0 || (old.epoch, old.last_end()) == (new.epoch, pb::AttemptEnd::Lost))
+        // The success of an attempt also counts if the later ones have never come online.
+        let mut later = old.attempts.iter().filter(|it| it.epoch > new.epoch);
+        let is_own = old.epoch == new.epoch
+            || (new.state() == pb::TaskState::Finished && later.all(|it| it.online_wall_ms == 0));
+        old.executor == 0 && (old.epoch == 0 || (is_own && old.last_end() == pb::AttemptEnd::Lost))
     });
     let is_back = new.executor != 0 || new.last_end() != pb::AttemptEnd::Lost;
 

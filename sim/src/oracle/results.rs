@@ -37,7 +37,8 @@ pub(super) fn check(
         }
 
         let Some((old, new)) = before.get(key).zip(state.task(key)) else { continue };
-        let attempt = || AttemptId { task: key.clone(), epoch: Epoch(old.epoch) };
+        let epoch = if new.state() == TaskState::Finished { new.epoch } else { old.epoch };
+        let attempt = || AttemptId { task: key.clone(), epoch: Epoch(epoch) };
         let says = || format!("entry {index}, with {reports:?}, makes {new:?} of {old:?}");
 
         if new.state() == TaskState::Online && old.state() == TaskState::Assigned {
@@ -45,8 +46,7 @@ pub(super) fn check(
             claims.push(Claim::Online(index, attempt()));
         }
 
-        let is_own =
-            |it: &pb::AttemptKey| (&it.job, it.number, it.epoch) == (&old.job, old.number, old.epoch);
+        let is_own = |it: &pb::AttemptKey| (&it.job, it.number, it.epoch) == (&old.job, old.number, epoch);
         // An attempt from feature level 1 belongs to no data directory, so a registration cannot bring its result.
         let has_directory = old.attempts.last().is_some_and(|it| it.directory != 0);
         let is_known = has_directory || !matches!(command, LogCommand::JoinExecutor { .. });

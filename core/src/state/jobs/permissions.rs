@@ -3,7 +3,7 @@
 use super::{
     controller::apply,
     facts::{Job, Specification, SpecificationRef},
-    fleet::returns,
+    fleet::{results, returns},
     lifecycle::progress::find,
     tables::Tables,
 };
@@ -38,9 +38,12 @@ pub(crate) fn authorize_command(
         LogCommand::JoinExecutor { request, .. } => {
             let registration = request.released.as_ref()?;
             let taken_over = returns::former_registration(tables, request).map_or(0, |id| id.0);
+            let mut holders =
+                request.results.iter().filter_map(|it| results::holder(tables, registration.directory, it));
             may_claim(view, rights, &registration.labels)
                 .and_then(|()| has_registered(tables, view, rights, registration.ended_executor))
                 .and_then(|()| has_registered(tables, view, rights, taken_over))
+                .and_then(|()| holders.try_for_each(|id| has_registered(tables, view, rights, id)))
         }
         LogCommand::DeleteVolume { request } => rights.job(Write, &request.id.as_ref()?.job),
         LogCommand::DeregisterExecutor { executor, .. } => may_execute(tables, view, rights, executor.0),

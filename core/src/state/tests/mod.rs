@@ -8,6 +8,7 @@ mod configuration;
 mod declared;
 mod dedicated;
 mod defragment;
+mod durable;
 mod extended;
 mod feeds;
 mod fleet;

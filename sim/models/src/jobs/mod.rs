@@ -312,7 +312,7 @@ impl Jobs {
         }
         for (id, job) in &self.jobs {
             self.check_outcome_deadlines(judge, id, job);
-            self.check_rollout_deadlines(judge, id, job);
+            self.check_rollout_deadlines(judge, fleet, id, job);
             self.check_next_run(judge, id, job);
         }
         self.check_placement_deadlines(judge, fleet);
@@ -427,8 +427,10 @@ impl Jobs {
             let is_given_up = status.map_or(attempt.file.is_system && job.should_run(), |it| it.was_lost);
             let may_serve_on =
                 level >= IDENTITY_LEVEL && attempt.file.outlives_lease && attempt.was_lost && is_given_up;
-            attempt.holdover_since =
-                (may_serve_on && !before.status.is_stopping).then(|| judge.earliest_acceptance());
+            // An update or a restart may have stopped the attempt for a successor that never comes.
+            let may_be_outdated = job.versions.len() > 1 || epoch.0 <= job.restart_allowed.0;
+            let is_wanted = !before.status.is_stopping || may_be_outdated;
+            attempt.holdover_since = (may_serve_on && is_wanted).then(|| judge.earliest_acceptance());
             attempt.release(judge, job);
             job.progressed_at = judge.now;
             if attempt.may_have_failed() || attempt.may_have_timed_out(judge) {
@@ -458,7 +460,8 @@ impl Jobs {
         }
 
         if let Some(before) = before.as_ref().filter(|_| old_epoch.is_none() || old_epoch == new_epoch) {
-            let lost = AttemptId { task: key.clone(), epoch: before.status.epoch };
+            let epoch = if status.state == TaskState::Finished { status.epoch } else { before.status.epoch };
+            let lost = AttemptId { task: key.clone(), epoch };
             match self.attempts.get_mut(&lost).filter(|_| status.shows_result_since(before.status)) {
                 Some(attempt) => {
                     let ending = results::Ending {

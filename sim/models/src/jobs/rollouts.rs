@@ -2,6 +2,7 @@
 
 use super::{Job, Jobs, attempt::Attempt, attempts_of};
 use crate::{
+    failover::Failover,
     judge::{Judge, Promise},
     status::{Accepted, JobStatus},
 };
@@ -147,7 +148,13 @@ impl Jobs {
         })
     }
 
-    pub(super) fn check_rollout_deadlines(&self, judge: &mut Judge<'_>, id: &JobId, job: &Job) {
+    pub(super) fn check_rollout_deadlines(
+        &self,
+        judge: &mut Judge<'_>,
+        fleet: &Failover,
+        id: &JobId,
+        job: &Job,
+    ) {
         let status = &job.status;
         let file = &status.file;
         if !file.is_service || !job.should_run() {
@@ -156,7 +163,12 @@ impl Jobs {
 
         let healthy_for = Duration::from_millis(file.update.healthy_for_ms);
         let since = job.progressed_at.max(job.reconfigured_at);
-        let (masters, machines) = (judge.calm.of_masters(), judge.calm.of_all_machines());
+        // A task with volumes is not replaced while its executor is drained.
+        let homes = self.listed_attempts(id).filter(|_| !file.volumes.is_empty());
+        let homes = homes.filter_map(|(_, attempt)| fleet.registration(attempt.executor));
+        let opened = homes.map(|it| if it.drain.is_some() { judge.now } else { it.drain_changed_at });
+        let (masters, machines) =
+            (judge.calm.of_masters(), opened.fold(judge.calm.of_all_machines(), Time::max));
         let exit_time = judge.settings.kill + judge.reaction_time();
         let mut expect = |calm, allowed, what: &str| {
             judge.check_deadline(Promise::RolloutPrompt, calm, (since, allowed), || {

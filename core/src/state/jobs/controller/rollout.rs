@@ -144,6 +144,10 @@ pub(crate) fn advance(txn: &mut Txn<'_>, id: &JobId) -> Option<u64> {
         census.serving.retain(|key| !system::is_unwanted(txn.tables(), key));
     }
 
+    // A task with volumes could not start again on its drained executor.
+    census.serving.retain(|key| !is_tied_to_drained(txn.tables(), key));
+    census.unheard.retain(|key| !is_tied_to_drained(txn.tables(), key));
+
     // Unready tasks serve nobody, so all of them are stopped; serving ones only as far as `parallel` allows.
     let whole = rollout.available.max(census.placed).min(tasks);
     let spare = available.saturating_sub(whole.saturating_sub(may_lack));
@@ -161,6 +165,11 @@ pub(crate) fn advance(txn: &mut Txn<'_>, id: &JobId) -> Option<u64> {
 
     edit(txn, id, None, |progress| progress.rollout = Some(rollout));
     census.next_ms.into_iter().chain(deadline).min()
+}
+
+fn is_tied_to_drained(tables: &Tables, key: &TaskKey) -> bool {
+    let home = tables.jobs.demand(&key.job).and_then(|demand| tables.home(demand, key));
+    home.and_then(|id| tables.fleet.get(id)).is_some_and(|executor| executor.drain != 0)
 }
 
 /// Ends the rollout of `version`, all of whose tasks are there. `fallback` is that of a change.

@@ -130,6 +130,12 @@ pub(crate) fn repeat(
         return Err(precondition(format!("job {id} is a part of job {parent}: run that")));
     }
 
+    if txn.tables().version_tail(id, job.progress().version).is_some_and(|tail| !tail.volumes.is_empty()) {
+        return Err(precondition(format!(
+            "job {id} has volumes, which a run under another id would not get: delete the job and apply it again"
+        )));
+    }
+
     let run = family::child_id(id, name)?;
     let mut specification = job.specification().owned();
     set_parameters(&mut specification, parameters)?;

@@ -89,17 +89,19 @@ pub(crate) fn forget_all(txn: &mut Txn<'_>) {
     }
 }
 
-/// Has the services reconciled that start first, and whose executors this entry may have drained or opened.
+/// Has the services reconciled that start first or have volumes, and whose executors this entry may have drained or opened.
 pub(crate) fn follow_executors(txn: &mut Txn<'_>) {
     let jobs = &txn.tables().jobs;
+    let depends_on_drains = |id: &&JobId| {
+        jobs.job(id).is_some_and(|job| job.specification().starts_first())
+            || jobs.demand(id).is_some_and(|demand| !demand.volumes().is_empty())
+    };
     let mut services = Vec::new();
 
     for key in txn.touched() {
         if let RecordId::Executor(executor) = key {
             let held = jobs.slots.held(*executor).map(|key| &key.job);
-            services.extend(
-                held.filter(|id| jobs.job(id).is_some_and(|job| job.specification().starts_first())).cloned(),
-            );
+            services.extend(held.filter(depends_on_drains).cloned());
         }
     }
     services.into_iter().for_each(|id| txn.mark_dirty(id));

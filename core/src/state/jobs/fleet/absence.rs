@@ -46,12 +46,18 @@ impl Tables {
 pub(crate) fn outlives_lease(txn: &mut Txn<'_>, id: ExecutorId) -> bool {
     let tables = txn.tables();
     let since = tables.fleet.absences.get(&id).copied().unwrap_or(txn.time);
-    let (surviving, lost): (Vec<_>, Vec<_>) =
+    let (mut surviving, mut lost): (Vec<_>, Vec<_>) =
         tables.jobs.slots.held(id).cloned().partition(|key| replaced_at(tables, key, since) > Some(txn.time));
     let has_restarted = tables.fleet.successor(id).is_some();
-    let is_drained = tables.fleet.get(id).is_some_and(is_emptied);
+    let mut is_drained = tables.fleet.get(id).is_some_and(is_emptied);
     mark::reach_if(!surviving.is_empty() && has_restarted, CodePath::AbsenceEndedByRestart);
     mark::reach_if(!surviving.is_empty() && is_drained, CodePath::AbsenceEndedByDrain);
+
+    // The tasks are replaced at once, but their attempts become holdovers.
+    if tables.fleet.get(id).is_some_and(|executor| holdovers::drain_allows(txn, executor)) {
+        lost.append(&mut surviving);
+        is_drained = false;
+    }
     let has_holdovers =
         tables.holdovers.any_wanted_on(id) || lost.iter().any(|key| holdovers::of_task(txn, key).is_some());
     let expiry = Expiry { surviving, lost, has_holdovers, since, has_restarted, is_drained };

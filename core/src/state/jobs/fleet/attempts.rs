@@ -6,7 +6,7 @@ use crate::{
     level::V2_LEVEL,
     limits::REFUSED_WAIT_MS,
     mark::{self, CodePath},
-    offer::NEVER_STARTED,
+    offer::{GUARD_KILLED, NEVER_STARTED},
     state::jobs::{
         controller::{dependencies, trial},
         facts::{FailCause, StopCause, Task},
@@ -26,6 +26,10 @@ use crate::{
 };
 use pb::{AttemptEnd, JobState, TaskState};
 use quorate_proto::v1 as pb;
+
+/// How the history of a task describes an attempt whose end is not known.
+pub(super) const EXECUTOR_LOST: &str = "its executor was lost";
+pub(super) const EXECUTOR_LEFT: &str = "its executor left";
 
 /// Marks a task as online, because its executor reports that the attempt runs.
 pub(crate) fn online(txn: &mut Txn<'_>, key: &TaskKey) {
@@ -87,7 +91,7 @@ pub(crate) fn executor_gone(txn: &mut Txn<'_>, key: &TaskKey, ending: Ending) {
     debug_assert!(matches!(ending, Ending::ExecutorLost | Ending::ExecutorLeft), "{ending:?}");
     let Some(task) = task::find(txn, key) else { return };
 
-    let message = if ending == Ending::ExecutorLost { "its executor was lost" } else { "its executor left" };
+    let message = if ending == Ending::ExecutorLost { EXECUTOR_LOST } else { EXECUTOR_LEFT };
     end_attempt(txn, key, task, ending, End { end: AttemptEnd::Lost, code: 0, message: message.to_owned() });
 }
 
@@ -96,7 +100,7 @@ fn end_attempt(txn: &mut Txn<'_>, key: &TaskKey, mut task: Task, mut ending: End
     if forbids_rerun(txn, key, &task, ending, &end) {
         mark::reach(CodePath::TaskInterrupted);
         ending = Ending::Interrupted(Failures { recent: task.failures, total: task.failures_total });
-        let cause = if end.end == AttemptEnd::Lost { end.message.as_str() } else { "it was stopped" };
+        let cause = if end.end == AttemptEnd::Stopped { "it was stopped" } else { end.message.as_str() };
         end.message = format!("{cause}, and on_interruption forbids a rerun: its outcome is unknown");
     }
 
@@ -143,6 +147,7 @@ fn forbids_rerun(txn: &Txn<'_>, key: &TaskKey, task: &Task, ending: Ending, end:
     let is_interrupted = match ending {
         Ending::ExecutorLost | Ending::ExecutorLeft => true,
         Ending::Stopped | Ending::StoppedAgain => end.message != NEVER_STARTED,
+        Ending::Crashed(_) => end.message == GUARD_KILLED,
         _ => false,
     };
     is_interrupted

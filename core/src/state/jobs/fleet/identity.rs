@@ -7,12 +7,12 @@
 //! * The owner repeats the id of the later registration in a heartbeat. A process that has been restarted cannot
 //!   do that, however late its heartbeats arrive.
 
-use super::aside;
+use super::{aside, results};
 use crate::{
     mark::{self, CodePath},
     state::jobs::{
         lifecycle::resources,
-        tables::{Tables, Txn},
+        tables::{Tables, Txn, resources::StrandedBy},
     },
     types::ExecutorId,
 };
@@ -22,10 +22,12 @@ use quorate_proto::{message, v1 as pb, v2};
 const DIRECTORY_BITS: u32 = 48;
 
 /// Whether a registering executor has only the id of a known data directory, as a machine from an image does. Returns
-/// the last known registration of that directory, or 0 if only its volumes are known.
+/// the last known registration of that directory, or 0 if only its volumes or files are known.
 pub(super) fn empty_copy_of(tables: &Tables, request: &v2::RegisterExecutorRequest) -> Option<u64> {
     let new = request.released.as_ref()?;
-    let has_work = !(request.results.is_empty() && request.running.is_empty());
+    // A result stays on the disk after the masters have recorded it, so an image may contain old ones.
+    let has_results = request.results.iter().any(|it| results::is_awaited(tables, new.directory, it));
+    let has_work = has_results || !request.running.is_empty();
     if has_work || request.has_files || !request.volumes.is_empty() {
         return None;
     }
@@ -43,7 +45,10 @@ pub(super) fn empty_copy_of(tables: &Tables, request: &v2::RegisterExecutorReque
 
     let is_known =
         known.iter().any(|(_, name, address)| **name == new.name || *address == Some(&new.address));
-    known.first().filter(|_| !is_known).map(|(id, ..)| *id)
+    // Only the first request of a process says whether it has files now.
+    let lacks_files = new.ended_executor == 0
+        && !tables.resources.stranded_by(StrandedBy::Directory(new.directory)).is_empty();
+    known.first().map(|(id, ..)| *id).or(lacks_files.then_some(0)).filter(|_| !is_known)
 }
 
 /// The id that a running executor was given as a copy, if it registers again before it has heard of that.

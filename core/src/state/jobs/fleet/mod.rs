@@ -12,7 +12,7 @@ pub(crate) mod levels;
 pub(crate) mod lost;
 pub(crate) mod moving;
 pub(crate) mod report;
-mod results;
+pub(crate) mod results;
 pub(crate) mod returns;
 pub(crate) mod shunning;
 pub(crate) mod shutdown;

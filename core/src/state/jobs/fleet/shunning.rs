@@ -20,6 +20,11 @@ pub(super) fn after_failure(txn: &mut Txn<'_>, key: &TaskKey, max_failures: u32)
     let Some((job, task)) = tables.jobs.job(&key.job).zip(tables.jobs.task(key)) else { return };
     let executor = ExecutorId(task.last_executor);
 
+    // A task with volumes can run nowhere else.
+    if tables.jobs.demand(&key.job).is_some_and(|demand| !demand.volumes().is_empty()) {
+        return;
+    }
+
     let is_suspect = task.failures + 1 == max_failures || failed_twice_on(task).contains(&executor);
     let shunned = &job.facts.shunned;
     if !is_suspect || shunned.contains(&executor) || shunned.len() >= SHUNNED_EXECUTORS {

@@ -13,7 +13,7 @@ use crate::{
     state::{
         RecordId,
         jobs::{
-            facts::Task,
+            facts::{StopCause, Task},
             states::{is_batch, is_emptied, is_ended, may_run},
             tables::{Tables, Txn, holdovers::HoldoverId},
         },
@@ -26,7 +26,10 @@ use std::collections::BTreeSet;
 /// The holdover that a held task's attempt would become, if it may run on without a lease.
 pub(crate) fn of_task(txn: &Txn<'_>, key: &TaskKey) -> Option<v2::Holdover> {
     let tables = txn.tables();
-    let task = tables.jobs.task(key).filter(|task| txn.level() >= IDENTITY_LEVEL && !task.is_stopping())?;
+    // A rollout stops a task to make way for a successor, which may never come.
+    let is_wanted =
+        |task: &&Task| matches!(task.facts.stop, None | Some(StopCause::Replaced(_) | StopCause::Restart));
+    let task = tables.jobs.task(key).filter(|task| txn.level() >= IDENTITY_LEVEL && is_wanted(task))?;
     tables.jobs.job(&key.job).filter(|job| may_run(job))?;
     tables.version_tail(&key.job, task.version)?.disconnect?;
 
@@ -42,6 +45,13 @@ pub(crate) fn of_task(txn: &Txn<'_>, key: &TaskKey) -> Option<v2::Holdover> {
         until_ms: txn.time.plus_ms(HOLDOVER_MS).0,
         outdated: tables.relations.restarts.get(&key.job).is_some_and(|index| task.epoch < *index),
     }))
+}
+
+/// Whether a drained executor may still have holdovers: until its deadline, a drain leaves the tasks that cannot move.
+pub(crate) fn drain_allows(txn: &Txn<'_>, executor: &pb::Executor) -> bool {
+    txn.level() >= IDENTITY_LEVEL
+        && executor.drain() == pb::ExecutorDrain::Moving
+        && txn.time.0 < executor.drain_deadline_ms
 }
 
 /// Gives a holdover its task back. The caller has checked that the task waits for it.
@@ -120,12 +130,15 @@ fn is_useful(txn: &Txn<'_>, (key, executor): &HoldoverId) -> bool {
     else {
         return false;
     };
-    let is_wanted_there = tables.fleet.get(*executor).is_some_and(|it| !is_emptied(it) && !it.removing);
+    let is_absent = tables.fleet.absences.contains_key(executor);
+    let is_wanted_there = tables
+        .fleet
+        .get(*executor)
+        .is_some_and(|it| !it.removing && (!is_emptied(it) || (is_absent && drain_allows(txn, it))));
     if holdover.until_ms <= txn.time.0 || !is_wanted_there {
         return false;
     }
 
-    let is_absent = tables.fleet.absences.contains_key(executor);
     if tables.jobs.is_system(&key.job) {
         return is_absent;
     }

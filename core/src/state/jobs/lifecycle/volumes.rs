@@ -3,7 +3,7 @@
 
 use crate::{
     command::is_volume_name,
-    limits::VOLUMES,
+    limits::{VOLUME_WAIT_AFTER_STALL_MS, VOLUMES},
     mark::{self, CodePath},
     refuse::{exhausted, not_found, precondition},
     state::jobs::{
@@ -171,11 +171,18 @@ pub(crate) fn abandon_overdue(txn: &mut Txn<'_>, id: &JobId) -> Waits {
 
         // A backoff is no wait for the volume, and neither is a wait of an earlier job with the same id.
         let earliest = due.filter(|_| counts).map(|due| due.0.max(1));
-        let since_ms = earliest.map_or(0, |earliest| match first.awaited_since_ms {
+        let mut since_ms = earliest.map_or(0, |earliest| match first.awaited_since_ms {
             0 => earliest.max(txn.time.0),
             since_ms => since_ms.max(earliest),
         });
-        let end_ms = since_ms.saturating_add(limit_ms);
+        let mut end_ms = since_ms.saturating_add(limit_ms);
+
+        // A late timer shows that the masters have stalled, so the executor may have been trying to register.
+        let (stall_ms, extension_ms) = VOLUME_WAIT_AFTER_STALL_MS;
+        if since_ms != 0 && end_ms.saturating_add(stall_ms) < txn.time.0 {
+            end_ms = txn.time.plus_ms(limit_ms.min(extension_ms)).0;
+            since_ms = end_ms - limit_ms;
+        }
 
         if since_ms != 0 && end_ms <= txn.time.0 {
             abandon(txn, &key, None);

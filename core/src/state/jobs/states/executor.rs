@@ -73,7 +73,7 @@ pub(crate) struct Expiry {
     pub(crate) since: ClusterTime,
     /// The same machine has a newer registration.
     pub(crate) has_restarted: bool,
-    /// An operator has asked for the executor's tasks to be moved away.
+    /// An operator has asked for the executor's tasks to be moved away, and none of them may stay as a holdover.
     pub(crate) is_drained: bool,
 }
 

@@ -10,7 +10,7 @@ use crate::executor::agent::{
     },
 };
 use futures::future::{BoxFuture, Shared};
-use quorate_core::{agent::ProcessEvent, limits};
+use quorate_core::{agent::ProcessEvent, limits, offer::GUARD_KILLED};
 use quorate_proto::v1 as pb;
 use rustix::process::{Pid, Signal, kill_process_group};
 use std::{io, os::fd::OwnedFd, sync::Arc};
@@ -141,7 +141,7 @@ pub(super) async fn orphaned(reported: Option<i32>, guard: Pid) -> ProcessEvent 
     for group in groups {
         let _ = kill_process_group(group, Signal::KILL);
     }
-    let message = "its guard was killed".to_owned();
+    let message = GUARD_KILLED.to_owned();
     ProcessEvent::Ended { end: pb::AttemptEnd::Signaled, code: Signal::KILL.as_raw(), message }
 }
 

@@ -1,0 +1,185 @@
+//! Results, volumes and copies of executors with a durable identity, in cases that seeds rarely reach.
+
+use super::{
+    declared::{DEADLINE_MS, HEALTHY_FOR_MS},
+    tails::{apply_command, defined},
+    *,
+};
+use crate::{
+    command::{AddedCommand, LogCommand},
+    level::IDENTITY_LEVEL,
+    offer,
+};
+use quorate_proto::{message, v2};
+
+impl World {
+    fn with_identities() -> Self {
+        let mut world = Self::new();
+        world.internal(Command::SetLevel { level: IDENTITY_LEVEL });
+        world
+    }
+
+    fn join_with(&mut self, directory: u64, results: Vec<pb::AttemptReport>) -> ExecutorId {
+        let released = pb::RegisterExecutorRequest {
+            name: format!("m{directory}"),
+            slots: 1,
+            incarnation: 7,
+            labels: offer::labels(&[]),
+            directory,
+            ..Default::default()
+        };
+        let request = Box::new(message!(v2::RegisterExecutorRequest {
+            released: Some(released),
+            level: IDENTITY_LEVEL,
+            results: results,
+            requested_ns: self.index,
+        }));
+
+        let command = LogCommand::JoinExecutor { request, ttl_ms: 5_000, grace_ms: 2_000 };
+        match self.client_full(AddedCommand::Other(command).into()).released.reply.body {
+            Some(Body::RegisterExecutor(reply)) => ExecutorId(reply.executor),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    fn apply_with_volume(&mut self, id: &str, mut job: v2::JobDefinition) {
+        job.volumes.push(message!(v2::VolumeMount { name: "data".to_owned() }));
+        assert_eq!(code(&self.client_full(apply_command(id, job)).released), None);
+    }
+}
+
+/// The service db with `disconnect`, whose one task is online.
+fn with_a_database() -> (World, ExecutorId) {
+    let mut world = World::with_identities();
+    let home = world.join_with(1, Vec::new());
+    world.apply_with_volume("db", database("one"));
+    world.online("db", 0);
+    world.later(HEALTHY_FOR_MS);
+    (world, home)
+}
+
+fn database(command: &str) -> v2::JobDefinition {
+    let mut job = defined(command, 1);
+    job.disconnect.get_or_insert_default().replace_after_ms = 3_600_000;
+    job
+}
+
+fn batch(tasks: u32) -> v2::JobDefinition {
+    let mut job = defined("work", tasks);
+    job.set_type(v2::JobType::Batch);
+    job.update = None;
+    job
+}
+
+#[test]
+fn a_success_counts_unless_a_later_attempt_has_come_online_or_may_yet() {
+    // The exit code, whether the second attempt comes online, and whether it is lost.
+    for case in [(0, false, true), (1, false, true), (0, true, true), (0, false, false)] {
+        let (code, is_online, is_lost) = case;
+        let mut world = World::with_identities();
+        let first = world.join_with(1, Vec::new());
+        world.client_full(apply_command("work", batch(1)));
+        world.online("work", 0);
+        let attempt = pb::AttemptKey { job: "work".into(), number: 0, epoch: world.task("work", 0).epoch };
+
+        let second = world.join_with(2, Vec::new());
+        world.expire(first);
+        assert_eq!(world.executors_of("work"), [second.0]);
+        if is_online {
+            world.online("work", 0);
+        }
+        if is_lost {
+            world.expire(second);
+        }
+
+        let (phase, end) = (AttemptPhase::Ended.into(), AttemptEnd::Exited.into());
+        let result = pb::AttemptReport { attempt: Some(attempt), phase, end, code, message: String::new() };
+        world.join_with(1, vec![result]);
+
+        let task = world.task("work", 0);
+        assert_eq!(world.job_state("work") == JobState::Finished, case == (0, false, true), "{case:?}");
+        assert_eq!(task.failures_total, 0);
+        assert_eq!(task.attempts.last().map(|it| it.epoch), Some(task.epoch));
+    }
+}
+
+#[test]
+fn a_batch_task_with_volumes_is_retried_on_their_executor() {
+    let mut world = World::with_identities();
+    (1..=2).for_each(|directory| _ = world.join_with(directory, Vec::new()));
+    let mut job = batch(2);
+    job.retry.get_or_insert_default().max_failures = 5;
+    world.apply_with_volume("work", job);
+    let homes = world.executors_of("work");
+
+    for _ in 0..4 {
+        world.exits("work", 1, 1);
+        world.later(600_000);
+        assert_eq!(world.executors_of("work"), homes);
+    }
+
+    (0..2).for_each(|number| _ = world.exits("work", number, 0));
+    assert_eq!(world.control("work", pb::JobAction::Run), Some(RefusalCode::Precondition));
+}
+
+#[test]
+fn a_restart_leaves_a_task_with_volumes_running_while_its_executor_is_drained() {
+    for drain in [pb::ExecutorDrain::Closed, pb::ExecutorDrain::Moving] {
+        let (mut world, home) = with_a_database();
+        world.drain(home, drain);
+        assert_eq!(world.control("db", pb::JobAction::Restart), None);
+        assert_eq!(world.stops(home), [0; 0], "{drain:?}");
+
+        world.drain(home, pb::ExecutorDrain::Unspecified);
+        assert_eq!(world.stops(home), [0], "{drain:?}");
+    }
+}
+
+#[test]
+fn the_only_copy_outlasts_a_partition_although_a_drain_or_a_failed_update_has_given_it_up() {
+    for (is_drain, is_before_expiry) in [(true, true), (true, false), (false, true), (false, false)] {
+        let (mut world, home) = with_a_database();
+        let epoch = world.task("db", 0).epoch;
+        if !is_before_expiry {
+            world.expire(home);
+        }
+
+        if is_drain {
+            world.drain(home, pb::ExecutorDrain::Moving);
+        } else {
+            world.apply_with_volume("db", database("two"));
+        }
+        world.expire(home);
+        world.later(DEADLINE_MS);
+        world.expire(home);
+        assert_eq!(world.executors_of("db"), [0]);
+
+        let back = AddedCommand::know_executor(home, Incarnation(7), IDENTITY_LEVEL);
+        world.apply_full(None, back.into());
+        let task = world.task("db", 0);
+        assert_eq!((task.state(), task.epoch), (TaskState::Online, epoch), "{is_drain}, {is_before_expiry}");
+        assert_eq!(world.stops(home), [0; 0]);
+    }
+}
+
+#[test]
+fn a_task_does_not_abandon_its_volumes_at_the_end_of_a_stall_of_the_masters() {
+    const WAIT_MS: u64 = 15_000;
+
+    for (steps_ms, has_moved) in
+        [(&[WAIT_MS][..], true), (&[2 * WAIT_MS], false), (&[2 * WAIT_MS, 10_000], true)]
+    {
+        let mut world = World::with_identities();
+        let home = world.join_with(1, Vec::new());
+        let mut job = defined("db", 1);
+        job.abandon_volumes_after_ms = WAIT_MS;
+        world.apply_with_volume("db", job);
+        world.online("db", 0);
+        world.later(HEALTHY_FOR_MS);
+
+        let other = world.join_with(2, Vec::new());
+        world.expire(home);
+        steps_ms.iter().for_each(|ms| world.later(*ms));
+        assert_eq!(world.executors_of("db") == [other.0], has_moved, "{steps_ms:?}");
+    }
+}

@@ -150,7 +150,10 @@ impl Attempt {
 
     /// Whether a shutdown leaves the attempt running for now.
     fn is_spared(&self, spared: Spared) -> bool {
-        (spared.survivors && self.survives_restart()) || self.awaits_replacement(spared)
+        // Its command may have begun, and it will survive as soon as its guard has reported that.
+        let is_starting =
+            matches!(self.state, AttemptState::Starting) && self.runs_on() && spared.start_first;
+        (spared.survivors && (self.survives_restart() || is_starting)) || self.awaits_replacement(spared)
     }
 
     fn survives_restart(&self) -> bool {
@@ -243,7 +246,8 @@ pub(super) struct Attempts {
 pub(super) struct Spared {
     /// Those with `disconnect`, which the executor's next process adopts.
     pub(super) survivors: bool,
-    /// The healthy ones of start-first services, which the masters stop when they are replaced.
+    /// The healthy ones of start-first services, which the masters stop when they are replaced. For as long, the shutdown
+    /// also waits for survivors that are still starting.
     pub(super) start_first: bool,
 }
 
@@ -358,7 +362,7 @@ impl Attempts {
         }
     }
 
-    /// Starts confirmed attempts, unless an older attempt of the same task still runs.
+    /// Starts confirmed attempts, unless an older attempt of the same task, or another user of its volumes, still runs.
     pub(super) fn start_ready(&mut self, now: Time, deadline: Time, outputs: &mut Outputs) {
         if now >= deadline {
             mark::reach(CodePath::StartWithoutLease);
@@ -375,7 +379,7 @@ impl Attempts {
         for id in ready {
             let first = AttemptId { task: id.task.clone(), epoch: Epoch(0) };
             let older_lives = self.all.range(first..id.clone()).any(|(_, older)| older.is_live());
-            if older_lives {
+            if older_lives || self.are_volumes_taken(&id) {
                 mark::reach(CodePath::StartWaits);
                 continue;
             }

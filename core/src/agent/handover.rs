@@ -43,11 +43,15 @@ impl Agent {
     /// The bytes from which [`resume`](Self::resume) goes on. They have the values of secrets. `has_guard` says of an attempt that was
     /// started whether its guard is handed over too; otherwise nothing of it may have run.
     ///
-    /// `None`: not now. The agent is ending its work, or has less than half of its lease left for the next program's start.
+    /// `None`: not now. The agent is ending its work, has results that wait for a registration, or has less than half of its
+    /// lease left for the next program's start.
     #[must_use]
     pub fn hand_over(&self, now: Now, has_guard: impl Fn(&AttemptId) -> bool) -> Option<Vec<u8>> {
         let serving = match &self.stage {
-            Stage::Joining(_) => return self.attempts.is_empty().then(Vec::new),
+            Stage::Joining(_) => {
+                // The handover has no place for the results of attempts that the agent no longer holds.
+                return (self.attempts.is_empty() && self.attempts.results().is_empty()).then(Vec::new);
+            }
             Stage::Serving(serving)
                 if !self.is_leaving() && serving.deadline.holds(now.time + serving.ttl / 2) =>
             {

@@ -18,7 +18,7 @@ impl World {
     pub(super) fn begin_upgrade(&mut self, place: u8) -> bool {
         let executor = &mut self.executors[usize::from(place)];
         let is_awake = executor.reads_tails && executor.pauses == 0 && executor.freezes == 0;
-        let agent = executor.agent.as_ref().filter(|agent| is_awake && agent.executor().is_some());
+        let agent = executor.agent.as_ref().filter(|_| is_awake);
         let Some(handover) = agent.and_then(|agent| agent.hand_over(executor.clock.now(self.time), |_| true))
         else {
             return false;
@@ -39,7 +39,10 @@ impl World {
             let mut agent = Agent::resume(executor.config(&self.plan.executors), self.time, now, &handover)
                 .expect("a program reads its own handover");
             if let Some(directory) = &executor.directory {
-                agent.recover(now, directory.inventory(Vec::new()));
+                // After a restart in place, the driver does not read the results again.
+                let mut inventory = directory.inventory(Vec::new());
+                inventory.results.clear();
+                agent.recover(now, inventory);
             }
 
             let before = Vec::from_iter(executor.agent.iter().flat_map(Agent::attempts));

@@ -45,7 +45,7 @@ def finish_waiting_job():
 
 
 @pytest.mark.parametrize(
-    "fault", ["none", "crash", pytest.param("restart", marks=extended), pytest.param("stop", marks=extended)]
+    "fault", ["none", "reload", "crash", pytest.param("restart", marks=extended), pytest.param("stop", marks=extended)]
 )
 def test_a_task_that_ends_without_masters_does_not_run_again(fault):
     with started() as fleet:
@@ -55,14 +55,18 @@ def test_a_task_that_ends_without_masters_does_not_run_again(fault):
         fleet.masters[0].running.kill()
         finish_waiting_job()
         wait_until("the result is stored", pathlib.Path("a/results").exists)
-        if fault == "none":
+        stays_up = fault in ("none", "reload")
+        if stays_up:
             executor.says("fenced")
         else:
             executor.process.send_signal(ENDS.get(fault, signal.SIGTERM))
             executor.process.wait()
 
+        if fault == "reload":
+            executor.process.send_signal(signal.SIGURG)
+
         fleet.start_masters()
-        if fault != "none":
+        if not stays_up:
             fleet.agent("a")
         fleet("job watch work")
         assert len(lines("began")) == 1
@@ -116,12 +120,68 @@ def test_a_batch_task_with_disconnect_runs_once_through_the_end_of_its_executor(
         assert (len(lines("began")), fleet("job logs work")) == (1, "done\n")
 
 
-def test_a_job_can_fail_instead_of_repeating_an_interrupted_task():
+@pytest.mark.parametrize("how", ["reload", "restart"])
+def test_batch_tasks_that_start_and_end_during_restarts_run_once_and_leave_nothing(how):
+    with started() as fleet:
+        executor = fleet.agent("a")
+        command = f"echo $QUORATE_TASK >>{fleet.place}/began"
+        fleet.apply("", id="work", tasks=150, command=command, on_interruption="fail", **FREE)
+
+        for _ in range(4):
+            if how == "reload":
+                reload(executor)
+            else:
+                end(executor, how)
+                executor = fleet.agent("a")
+
+        fleet("job watch work")
+        assert sorted(map(int, lines("began"))) == list(range(150))
+        wait_until("the guards' files are removed", lambda: not os.listdir("a/guards"))
+
+
+def test_an_executor_that_cannot_store_a_result_starts_and_reports_it():
+    with started() as fleet:
+        executor = fleet.agent("a")
+        start_waiting_job(fleet, **FREE)
+        executor.kill()
+        finish_waiting_job()
+
+        pathlib.Path("a/results.new").mkdir()
+        fleet.agent("a").says("cannot be stored")
+        fleet("job watch work")
+        assert len(lines("began")) == 1
+
+
+def test_a_surviving_task_keeps_writing_while_its_executor_waits_for_a_container_engine():
+    with started() as fleet:
+        executor = fleet.agent("a")
+        command = f"until [ -e {fleet.place}/called ]; do sleep 0.05; done; seq 100000; echo >{fleet.place}/done"
+        fleet.apply(id="free", command=command + "; exec sleep 7109", **QUICK, **FREE)
+        executor.kill()
+
+        pathlib.Path("podman").write_text(f"#!/bin/sh\ntouch {fleet.place}/called; exec sleep 7108\n")
+        os.chmod("podman", 0o755)
+        words = (*fleet.words, "agent", "--name", "a", "--data-dir", "a", "--containers", "podman")
+        executor = fleet.start("env", f"PATH={fleet.place}:{os.environ['PATH']}", *words)
+        wait_until("the task has written more than a pipe holds", lambda: lines("done"))
+
+        os.kill(*wait_until("the engine hangs", lambda: sleepers(7108)), signal.SIGKILL)
+        assert executor.process.wait() != 0
+        fleet.agent("a")
+        assert fleet.until("job logs free", "100000").split() == [str(it + 1) for it in range(100000)]
+        fleet("job cancel free --watch")
+
+
+@pytest.mark.parametrize("victim", ["executor", "guard"])
+def test_a_job_can_fail_instead_of_repeating_an_interrupted_task(victim):
     with started() as fleet:
         executor = fleet.agent("a")
         start_waiting_job(fleet, on_interruption="fail")
 
-        executor.kill()
+        if victim == "executor":
+            executor.kill()
+        else:
+            os.kill(*processes("executor:", "task-guard"), signal.SIGKILL)
         fleet.agent("b")
         has(fleet("job watch work", code=1), "its outcome is unknown")
         assert len(lines("began")) == 1

@@ -104,6 +104,8 @@ def test_a_task_starts_with_an_empty_volume_only_when_it_is_told_to(way):
 
 def test_a_task_does_not_start_empty_when_its_data_is_missing():
     with started() as fleet:
+        # A new disk is mounted before the executor's first start.
+        pathlib.Path("a/volumes/lost+found").mkdir(parents=True)
         fleet.agent("a")
         apply(fleet, "1")
         shutil.move("a/volumes/db", "unmounted")
@@ -112,6 +114,22 @@ def test_a_task_does_not_start_empty_when_its_data_is_missing():
         fleet.until("job show db", "its data is missing")
         shutil.move("unmounted", "a/volumes/db")
         rows(fleet, 1, 1)
+
+
+def test_an_executor_that_restarts_a_task_by_itself_does_not_create_its_volume_again():
+    with started() as fleet:
+        executor = fleet.agent("a")
+        command = 'while [ -d "$VOLUME_DATA" ]; do sleep 0.05; done; exit 1'
+        apply(fleet, "1", command=command, disconnect={"replace_after": "1h"})
+        fleet.masters[0].running.kill()
+        executor.says("the lease has ended")
+
+        shutil.move("a/volumes/db", "unmounted")
+        restarts = "is started again here"
+        wait_until("a restart", lambda: executor.output().count(restarts) > 1 or pathlib.Path("a/volumes/db").exists())
+        assert not pathlib.Path("a/volumes/db").exists()
+
+        shutil.move("unmounted", "a/volumes/db")
 
 
 def test_a_system_job_finds_its_volume_after_its_executor_has_got_a_new_id():

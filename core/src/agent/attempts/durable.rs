@@ -133,6 +133,17 @@ impl Attempts {
         attempt.into_iter().flat_map(|(task, volumes)| volumes.iter().map(move |it| (task, it.name.as_str())))
     }
 
+    /// Whether processes use the volumes of an attempt that has not started. They may belong to another task, if a service was
+    /// replaced by a system job of the same id, or a system task has got another number.
+    pub(super) fn are_volumes_taken(&self, id: &AttemptId) -> bool {
+        fn owner<'a>((id, attempt): (&'a AttemptId, &Attempt)) -> Option<(&'a str, u32)> {
+            (!attempt.volumes().is_empty()).then(|| (id.task.job.as_str(), attempt.volume_task(id)))
+        }
+
+        let Some(own) = self.all.get_key_value(id).and_then(owner) else { return false };
+        self.all.iter().filter(|(_, attempt)| attempt.is_live()).any(|other| owner(other) == Some(own))
+    }
+
     pub(in crate::agent) fn may_use_volumes_of(&self, job: &str, task: u32) -> bool {
         self.all.iter().any(|(id, attempt)| {
             !matches!(attempt.state, AttemptState::Ended { .. })

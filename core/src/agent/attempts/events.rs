@@ -16,6 +16,10 @@ impl Attempt {
         self.state = AttemptState::Running;
         self.health.iter_mut().for_each(|health| health.start(now));
         self.readiness.iter_mut().for_each(|readiness| readiness.start(now));
+
+        // If the executor starts the attempt again by itself, it must not replace a missing volume with an empty one.
+        let tail = self.launch.as_mut().and_then(|launch| launch.tail.as_mut());
+        tail.into_iter().flat_map(|tail| &mut tail.volumes).for_each(|volume| volume.has_data = true);
     }
 
     fn due(&self) -> Option<Time> {

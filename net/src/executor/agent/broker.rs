@@ -114,6 +114,10 @@ impl Broker {
         rt::spawn(rt::blocking(move || storage.clear(executor, serials, is_current)));
     }
 
+    pub(super) fn note_copy(&self) {
+        self.storage.note_copy();
+    }
+
     /// Deletes all local resources of an executor that may not register: a removed one would otherwise keep them for ever.
     pub(super) fn kept_out(self: &Arc<Self>) {
         self.registered(ExecutorId(0));

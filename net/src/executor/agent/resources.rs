@@ -1,5 +1,8 @@
 //! The files of resources: in `job-resources/EXECUTOR-SERIAL/` of the data directory, or in `quorate-resources/JOB/SERIAL/` of a bucket.
-//! `EXECUTOR` is the registration that has created the resource. Every method waits for the disk or the store.
+//! `EXECUTOR` is the registration that has created the resource. The file `job-resources/kept` lists the resources that
+//! the directory had when it was found to be a copy.
+//!
+//! Every method waits for the disk or the store.
 
 use super::machine::{Bucket, Files};
 use crate::shared::{
@@ -11,8 +14,14 @@ use std::{
     collections::BTreeMap,
     io,
     path::PathBuf,
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
 };
+
+/// The name of the list of resources that are kept although the cluster does not know them. It has one name per line.
+pub(super) const KEPT: &str = "kept";
 
 pub(super) struct Storage {
     files: Arc<dyn Files>,
@@ -23,12 +32,20 @@ pub(super) struct Storage {
     shares_paths: bool,
     /// The earlier registration that has created a resource, by its serial, once the resource has been looked up.
     creators: Mutex<BTreeMap<u64, u64>>,
+    /// This process has learned that its data directory is a copy. [`KEPT`] may not be written yet.
+    is_copy: AtomicBool,
 }
 
 /// Where the files of one resource are: in a directory, or in a folder of the bucket.
 enum Place<'a> {
     Local(PathBuf),
     Bucket(&'a dyn Bucket, String),
+}
+
+/// The creator and the serial in the name of a local resource.
+fn parse(name: &str) -> Option<(u64, u64)> {
+    let (creator, serial) = name.split_once('-')?;
+    creator.parse().ok().zip(serial.parse().ok())
 }
 
 impl Storage {
@@ -38,7 +55,13 @@ impl Storage {
         bucket: Option<Box<dyn Bucket>>,
         shares_paths: bool,
     ) -> Self {
-        Self { files, directory, bucket, shares_paths, creators: Mutex::default() }
+        Self { files, directory, bucket, shares_paths, creators: Mutex::default(), is_copy: false.into() }
+    }
+
+    /// Keeps the resources of earlier registrations. If a copy has registered first, the masters take the original for the
+    /// copy, so these may be the only data.
+    pub(super) fn note_copy(&self) {
+        self.is_copy.store(true, Relaxed);
     }
 
     fn path(&self, creator: u64, serial: u64) -> PathBuf {
@@ -47,10 +70,19 @@ impl Storage {
 
     /// The creator and the serial of each local resource on the disk.
     fn local(&self) -> impl Iterator<Item = (u64, u64)> {
-        self.files.names(&self.directory).into_iter().filter_map(|name| {
-            let (creator, serial) = name.split_once('-')?;
-            creator.parse().ok().zip(serial.parse().ok())
-        })
+        self.files.names(&self.directory).into_iter().filter_map(|name| parse(&name))
+    }
+
+    /// The serials in [`KEPT`]. `None`: they are not known, so all resources must stay.
+    fn kept_by_copy(&self) -> Option<Vec<u64>> {
+        let list = match self.files.read(&self.directory.join(KEPT), usize::MAX) {
+            _ if self.is_copy.load(Relaxed) => return None,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+            list => {
+                list.inspect_err(|error| tracing::warn!(%error, "job-resources/kept cannot be read")).ok()?
+            }
+        };
+        Some(String::from_utf8_lossy(&list).lines().filter_map(parse).map(|(_, serial)| serial).collect())
     }
 
     /// Like [`place`](Self::place), for a local resource that this registration may have inherited from an earlier one.
@@ -130,6 +162,11 @@ impl Storage {
 
     /// Deletes the local resources of registrations other than `executor`, except the `kept` serials, as long as `is_current`.
     pub(super) fn clear(&self, executor: u64, mut kept: Vec<u64>, is_current: impl Fn() -> bool) {
+        // An executor that may not register keeps nothing.
+        if executor != 0 {
+            let Some(of_copy) = self.kept_by_copy() else { return };
+            kept.extend(of_copy);
+        }
         kept.sort_unstable();
 
         for (creator, serial) in self.local().take_while(|_| is_current()) {

@@ -512,6 +512,7 @@ impl<H: Machine, M: MasterLink> Runtime<H, M> {
     fn change_directory(&self, directory: u64) {
         let id = format!("{directory:012x}");
         tracing::warn!(id, "the data directory is a copy of another executor's, and gets a new id");
+        self.shared.broker.note_copy();
 
         let shared = Arc::clone(&self.shared);
         rt::spawn(async move {

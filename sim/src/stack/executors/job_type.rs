@@ -184,7 +184,9 @@ impl World {
         let on = |place: u8| self.executors[usize::from(place)].files.names(Path::new(RESOURCES));
         let mut left = self.bucket.files_below(Path::new(""), usize::MAX).unwrap_or_default();
 
-        left.extend(self.core().executors.into_iter().flat_map(on));
+        // An executor that is told that it is a copy keeps its files.
+        let originals = self.core().executors.into_iter().filter(|it| *it >= self.settings.cloned_executors);
+        left.extend(originals.flat_map(on));
         left
     }
 }

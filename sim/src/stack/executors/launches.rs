@@ -38,7 +38,7 @@ impl Launches {
             let names = job.volumes.iter().map(|volume| volume.name.clone());
             self.volumes.entry(directory.clone()).or_default().extend(names);
         }
-        let launch = Arc::new(self.launcher.prepare(attempt, directory.as_deref()).ok()?);
+        let launch = Arc::new(self.launcher.prepare(attempt).ok()?);
 
         let last = self.users.insert(launch.user(), (Arc::downgrade(&launch), directory.clone()));
         let is_apart = last.is_none_or(|(other, owned)| match owned {
@@ -47,11 +47,19 @@ impl Launches {
             None => other.strong_count() == 0,
         });
         let has_epoch = launch.variables.lines().any(|line| line == format!("QUORATE_EPOCH={}", id.epoch));
+        let has_volumes = job.volumes.iter().all(|volume| {
+            let variable = format!("VOLUME_{}=", volume.name.to_uppercase());
+            launch.variables.lines().any(|line| line.starts_with(&variable))
+        });
         let after_flags = launch.arguments.iter().skip_while(|word| *word != "--").nth(1);
         let has_image = after_flags == job.container.as_ref().map(|container| &container.image);
 
-        simulation.world().ledger.check(Invariant::RightMachine, is_apart && has_epoch && has_image, || {
-            format!("{id} has a user of its own: {is_apart}, its epoch: {has_epoch}, its image: {has_image}")
+        let is_right = is_apart && has_epoch && has_volumes && has_image;
+        simulation.world().ledger.check(Invariant::RightMachine, is_right, || {
+            format!(
+                "{id} has a user of its own: {is_apart}, its image: {has_image}, and {:?}",
+                launch.variables
+            )
         });
         Some(launch)
     }

@@ -1,5 +1,5 @@
-//! The rules by which an attempt is started: its user, its variables, its container's arguments, and the messages of its guard.
-//! They make no system call, so the simulator runs them too.
+//! The rules by which an attempt is started: its user, its variables, its volumes, its container's arguments, and the
+//! messages of its guard. They make no system call, so the simulator runs them too.
 
 pub(crate) mod arguments;
 pub(crate) mod environment;
@@ -8,3 +8,4 @@ pub(crate) mod protocol;
 pub(crate) mod simulated;
 pub(crate) mod user_pool;
 pub(crate) mod variables;
+pub(crate) mod volumes;

@@ -6,6 +6,7 @@ use super::{
     protocol::{Mode, Report, Terms, event_of},
     user_pool::{TaskUser, TaskUsers, UserPool},
     variables::Variables,
+    volumes,
 };
 use crate::executor::agent::machine::{Order, TaskAttempt};
 use quorate_core::{agent::ProcessEvent, types::Time};
@@ -35,16 +36,20 @@ impl Launcher {
     /// A launcher whose tasks get these user ids.
     #[must_use]
     pub fn new(ids: RangeInclusive<u32>, engine: ContainerEngine) -> Self {
-        Self { users: UserPool::new(TaskUsers::new(ids), 0), engine }
+        Self { users: UserPool::new(TaskUsers { ids, projects: [].into() }, 0), engine }
     }
 
-    /// Prepares an attempt. `volumes` is the directory of its task's volumes, if it has any.
+    /// Prepares an attempt. The volumes of its task are in the relative directory `JOB/TASK`.
     ///
     /// # Errors
     /// No user id is free, or a variable cannot be passed to a container.
-    pub fn prepare(&self, attempt: &TaskAttempt, volumes: Option<&Path>) -> Result<Launch, String> {
+    pub fn prepare(&self, attempt: &TaskAttempt) -> Result<Launch, String> {
+        let attempt = &mut attempt.clone();
+        volumes::add_variables(Path::new(""), attempt);
+        let volumes = volumes::directory(Path::new(""), attempt);
+
         let job = &attempt.definition;
-        let user = match volumes {
+        let user = match &volumes {
             Some(volumes) => self.users.take_for(&job.project, volumes),
             None => self.users.take(&job.project),
         };
@@ -60,8 +65,7 @@ impl Launcher {
         let Variables { file, arguments: mut words } = Variables::new(&environment, &secrets)?;
         if let Some(container) = &job.container {
             words.extend(arguments::fixed(self.engine, Path::new("files")));
-            words
-                .extend(volumes.into_iter().flat_map(|it| arguments::volumes(self.engine, it, &job.volumes)));
+            words.extend(volumes.iter().flat_map(|it| arguments::volumes(self.engine, it, &job.volumes)));
             words.extend(arguments::limits(&job.resources, Enforcement { cpu: true, memory: true }));
             words.extend(arguments::ports(&job.ports));
             words.extend(arguments::program(self.engine, container, &job.argv));

@@ -30,6 +30,7 @@ pub struct TaskUsers {
 
 impl TaskUsers {
     /// Gives every attempt one of these ids.
+    #[cfg(not(madsim))]
     #[must_use]
     pub const fn new(ids: RangeInclusive<u32>) -> Self {
         Self { ids, projects: BTreeMap::new() }
@@ -130,7 +131,7 @@ mod tests {
 
     #[test]
     fn an_id_is_given_once_and_comes_again_last() {
-        let mut users = TaskUsers::new(100..=102);
+        let mut users = TaskUsers { ids: 100..=102, projects: BTreeMap::new() };
         users.projects.insert("web".to_owned(), Account { user: 33, group: 34 });
         let pool = UserPool::new(users, 4);
         let id = |user: &Option<TaskUser>| user.as_ref().map(|it| it.account.user);

@@ -14,7 +14,7 @@
 //! ```
 
 use super::remove::{Left, remove_tree};
-use crate::executor::agent::error::AgentError;
+use crate::executor::agent::{error::AgentError, resources::KEPT};
 use quorate_core::types::{AttemptId, JobId};
 use quorate_proto::{message, v1 as pb, v2, wire::Wire as _};
 use rustix::{
@@ -35,6 +35,8 @@ const MARK: &str = "executor";
 const MARK_ASIDE: &str = "executor.new";
 const MARK_TEXT: &str = "quorate executor directory 1 ";
 const RESULTS: &str = "results";
+const RESOURCES: &str = "job-resources";
+const VOLUMES: &str = "volumes";
 const LOCK: &str = "lock";
 const WORK: &str = "work";
 const TRASH: &str = "trash";
@@ -124,7 +126,7 @@ impl DataDirectory {
     }
 
     pub(super) fn resources(&self) -> PathBuf {
-        self.path.join("job-resources")
+        self.path.join(RESOURCES)
     }
 
     pub(super) fn containers(&self) -> PathBuf {
@@ -136,7 +138,7 @@ impl DataDirectory {
     }
 
     pub(super) fn volumes(&self) -> PathBuf {
-        self.path.join("volumes")
+        self.path.join(VOLUMES)
     }
 
     pub(super) fn identity(&self) -> IdentityFiles {
@@ -175,7 +177,20 @@ impl DataDirectory {
 pub(super) struct IdentityFiles(PathBuf);
 
 impl IdentityFiles {
+    /// Gives a copy its own id. The cluster knows none of its local resources under that id, so they are listed as kept.
     pub(super) fn set_id(&self, id: u64) -> io::Result<()> {
+        let resources = self.0.join(RESOURCES);
+        let mut names = Vec::new();
+        if resources.try_exists()? {
+            for entry in fs::read_dir(&resources)? {
+                names.push(format!("{}\n", entry?.file_name().display()));
+            }
+        }
+        if !names.is_empty() {
+            tracing::warn!(directory = %resources.display(), "the file resources of the copy stay until you delete them");
+            replace(&resources, KEPT, names.concat().as_bytes())?;
+        }
+
         replace(&self.0, MARK, format!("{MARK_TEXT}{id:012x}\n").as_bytes())
     }
 
@@ -304,6 +319,8 @@ fn look(path: &Path) -> Result<Option<u64>, AgentError> {
         let known = match name.to_str() {
             Some(LOCK) => is_empty_file(&path.join(LOCK)),
             Some(MARK_ASIDE | LOST_AND_FOUND) => true,
+            // A new disk may have been mounted there.
+            Some(VOLUMES) => directories(&path.join(VOLUMES), &|_| false).is_ok(),
             _ => false,
         };
         if !known {

@@ -1,10 +1,12 @@
 //! The real processes of attempts: each has a directory, an environment, a control group and a guard.
 
 mod adoption;
+mod early_output;
 mod running;
 mod survivors;
 
 pub(super) use adoption::Adopted;
+pub(super) use early_output::EarlyOutput;
 pub(super) use survivors::Remains;
 
 use super::{
@@ -27,6 +29,7 @@ use crate::{
             environment::Environment,
             protocol::event_of,
             user_pool::{TaskUser, UserPool},
+            volumes,
         },
         machine::{Attempt, Loan, Machine, Output, TaskAttempt},
     },
@@ -352,7 +355,7 @@ impl Processes {
         }
 
         self.own_host.add_variables(&mut attempt);
-        self.volumes.add_variables(&mut attempt);
+        volumes::add_variables(&self.volumes.directory, &mut attempt);
         Arc::new(attempt)
     }
 
@@ -400,7 +403,7 @@ impl Processes {
         let job = &attempt.definition;
         inputs::require_own_secrets(job)?;
 
-        let user = match self.volumes.of(attempt) {
+        let user = match volumes::directory(&self.volumes.directory, attempt) {
             Some(volumes) => users.take_for(&job.project, &volumes),
             None => users.take(&job.project),
         };
@@ -420,7 +423,12 @@ impl Processes {
         let volumes = Arc::clone(&self.volumes);
         let prepared = spawn_blocking(move || {
             volumes.provide(&attempt, None)?;
-            Container::prepare(containers, &attempt, secrets.as_deref(), volumes.of(&attempt).as_deref())
+            Container::prepare(
+                containers,
+                &attempt,
+                secrets.as_deref(),
+                volumes::directory(&volumes.directory, &attempt).as_deref(),
+            )
         });
         prepared.await.map_err(|error| not_started(true, error.to_string()))?
     }

@@ -8,7 +8,7 @@ use super::{
     guard::GuardCommand,
     host::HostConfig,
     object_store,
-    process::{Adopted, Processes, Remains},
+    process::{Adopted, EarlyOutput, Processes, Remains},
     restart::{self, Findings, Inheritance, RestartStep, Restarter},
     volumes::Volumes,
 };
@@ -203,7 +203,7 @@ async fn begin(
     let data = DataDirectory::open(&config.data)?;
     tracing::info!(directory = %config.data.display(), id = format!("{:012x}", data.id()), "data directory");
     let failed = |source| AgentError::Data { path: config.data.clone(), source };
-    let (adopted, inventory) = recover(&data, host, users).map_err(failed)?;
+    let (adopted, inventory, _output) = recover(&data, host, users).map_err(failed)?;
     container::kill_leftovers(&data, &adopted.containers());
     data.clear(&Vec::from_iter(inventory.survivors.iter().map(|it| &it.attempt)))?;
 
@@ -229,7 +229,7 @@ fn recover(
     data: &DataDirectory,
     host: &HostConfig,
     users: Option<&Arc<UserPool>>,
-) -> io::Result<(Adopted, Inventory)> {
+) -> io::Result<(Adopted, Inventory, Option<EarlyOutput>)> {
     let mut inventory = Inventory::default();
     inventory.results = data.identity().results().map_err(|error| {
         io::Error::other(format!(
@@ -238,16 +238,20 @@ fn recover(
     })?;
 
     let mut remains = Remains::collect(data, host.containers.is_some());
+    let output = remains.read_output(data)?;
+
+    let mut stored = Ok(());
     if !remains.results.is_empty() {
         // The executor's own record of a result comes last and so counts: it knows more causes, such as a lack of memory.
         inventory.results.splice(..0, std::mem::take(&mut remains.results));
-        data.identity().set_results(inventory.results.clone())?;
+        stored = data.identity().set_results(inventory.results.clone());
     }
-    remains.remove_ended();
+    // A full disk must not keep the executor from reporting the results. The agent has them written again.
+    remains.remove_ended(stored.is_ok());
 
     let mut adopted = Adopted::default();
     inventory.survivors = adopted.add_orphans(remains.orphans, users)?;
-    Ok((adopted, inventory))
+    Ok((adopted, inventory, output))
 }
 
 /// Goes on where the last program was. The lease is running, so nothing here waits for an engine.
@@ -262,6 +266,7 @@ fn resume(
 
     let adopted = Adopted::new(agent, guards, users).map_err(failed)?;
     let data = DataDirectory::reopen(&config.data)?;
+    adopted.remove_ended(&data.guards());
     let containers = host
         .containers
         .map(|engine| Containers::resume(engine, findings.enforcement, &data, &adopted.containers()));

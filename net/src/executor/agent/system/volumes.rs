@@ -10,11 +10,14 @@ use super::{
     remove::remove_tree,
 };
 use crate::executor::agent::{
-    launch::user_pool::{TaskUser, UserPool},
+    launch::{
+        user_pool::{TaskUser, UserPool},
+        volumes::directory,
+    },
     machine::TaskAttempt,
 };
 use quorate_core::{agent::ProcessEvent, command::is_volume_name, types::JobId};
-use quorate_proto::{message, v1 as pb, v2};
+use quorate_proto::{message, v2};
 use std::{
     fs::{self, DirBuilder, File, Permissions},
     io,
@@ -29,7 +32,7 @@ const PROCESS_MODE: u32 = 0o700;
 
 #[derive(Debug)]
 pub(super) struct Volumes {
-    directory: PathBuf,
+    pub(super) directory: PathBuf,
     users: Option<Arc<UserPool>>,
     /// Held while the directories above a volume are created or removed.
     parents: Mutex<()>,
@@ -54,33 +57,9 @@ impl Volumes {
         (Self { directory, users, parents: Mutex::default() }, names)
     }
 
-    /// The directory with all volumes of an attempt's task. `None` if its job has no volumes.
-    pub(super) fn of(&self, attempt: &TaskAttempt) -> Option<PathBuf> {
-        let task = &attempt.id.task;
-        // The number of a system job's task is its executor's, and changes with every registration.
-        let number = if attempt.definition.r#type() == v2::JobType::System { 0 } else { task.number };
-        (!attempt.definition.volumes.is_empty())
-            .then(|| self.directory.join(format!("{}/{number}", task.job)))
-    }
-
-    /// Adds the variables in which an attempt finds its volumes, unless its job sets them itself.
-    pub(super) fn add_variables(&self, attempt: &mut TaskAttempt) {
-        let Some(directory) = self.of(attempt) else { return };
-        let job = &mut attempt.definition;
-
-        let variables = job.volumes.iter().map(|volume| pb::Pair {
-            name: format!("VOLUME_{}", volume.name.to_uppercase()),
-            value: match job.container {
-                Some(_) => volume.path.clone(),
-                None => directory.join(&volume.name).display().to_string(),
-            },
-        });
-        job.environment.splice(..0, variables);
-    }
-
     /// Creates the volumes that an attempt's task does not have yet, and gives all of them to its user. This blocks.
     pub(super) fn provide(&self, attempt: &TaskAttempt, user: Option<&TaskUser>) -> Result<(), ProcessEvent> {
-        let Some(directory) = self.of(attempt) else { return Ok(()) };
+        let Some(directory) = directory(&self.directory, attempt) else { return Ok(()) };
         let mode = if attempt.definition.container.is_some() { CONTAINER_MODE } else { PROCESS_MODE };
 
         for volume in &attempt.definition.volumes {

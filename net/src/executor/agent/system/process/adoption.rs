@@ -9,6 +9,8 @@ use crate::{
         system::{
             cgroups::Group,
             container::{Container, LentContainer},
+            data::tell,
+            remove::remove_tree,
             usage::{Root, Tree},
         },
     },
@@ -23,8 +25,9 @@ use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeMap,
     ffi::OsString,
-    io,
+    fs, io,
     os::fd::{AsFd as _, OwnedFd},
+    path::Path,
     sync::Arc,
 };
 
@@ -136,6 +139,14 @@ impl Adopted {
         self.executor = guard.executor;
         self.guards.insert(guard.attempt.clone(), (guard, Pipes::new(pipes)?, user));
         Ok(())
+    }
+
+    /// Removes the directories of the other guards. They have ended, and the agent has handed over their results.
+    pub(in crate::executor::agent) fn remove_ended(&self, guards: &Path) {
+        let entries = fs::read_dir(guards).into_iter().flatten().flatten();
+        let ended =
+            entries.filter(|it| it.file_name().to_str().is_some_and(|it| !self.guards.contains_key(it)));
+        ended.for_each(|entry| tell(&remove_tree(&entry.path())));
     }
 
     /// The names of the containers that run on.

@@ -1,7 +1,7 @@
 //! The attempts with `disconnect`, whose guards outlive the executor: see `guard::survival` for their side.
 
 use super::{
-    Processes, RunningGuard, Workplace,
+    EarlyOutput, Processes, RunningGuard, Workplace,
     adoption::{Description, Orphan},
     event_of,
 };
@@ -89,8 +89,8 @@ pub(in crate::executor::agent) struct Remains {
     pub(in crate::executor::agent) orphans: Vec<Orphan>,
     /// Those of the batch attempts that have ended.
     pub(in crate::executor::agent) results: Vec<pb::AttemptReport>,
-    /// The directories of the guards that were not adopted.
-    ended: Vec<PathBuf>,
+    /// The directories of the guards that were not adopted, and whether each has a result.
+    ended: Vec<(PathBuf, bool)>,
 }
 
 impl Remains {
@@ -115,16 +115,15 @@ impl Remains {
                 Ok(orphan) => {
                     tracing::warn!(%attempt, "killed a surviving container, because `containers` is no longer set");
                     _ = rustix::io::write(&orphan.pipes[0], &Order::Kill.encode());
-                    remains.ended.push(path);
+                    remains.ended.push((path, false));
                 }
                 Err(error) => {
                     if !has_ended(&error) {
                         tracing::warn!(%attempt, %error, "a surviving task cannot be adopted, and will be killed");
                     }
-                    remains
-                        .results
-                        .extend(directory.result().and_then(|it| result_of(&attempt, event_of(it))));
-                    remains.ended.push(path);
+                    let result = directory.result().and_then(|it| result_of(&attempt, event_of(it)));
+                    remains.ended.push((path, result.is_some()));
+                    remains.results.extend(result);
                 }
             }
 
@@ -137,9 +136,24 @@ impl Remains {
         remains
     }
 
-    /// Removes the directories of the guards that were not adopted. Their results must have been stored elsewhere.
-    pub(in crate::executor::agent) fn remove_ended(&self) {
-        self.ended.iter().for_each(|path| tell(&remove_tree(path)));
+    /// Removes the directories of the guards that were not adopted, except those that have the only copy of a result.
+    pub(in crate::executor::agent) fn remove_ended(&self, are_results_stored: bool) {
+        let useless = self.ended.iter().filter(|(_, has_result)| are_results_stored || !has_result);
+        useless.for_each(|(path, _)| tell(&remove_tree(path)));
+    }
+
+    /// Begins to store the output of the orphans. `None` if there are none.
+    pub(in crate::executor::agent) fn read_output(
+        &self,
+        data: &DataDirectory,
+    ) -> io::Result<Option<EarlyOutput>> {
+        if self.orphans.is_empty() {
+            return Ok(None);
+        }
+
+        let pipe = |it: &Orphan| Ok((it.survivor.attempt.clone(), it.pipes[2].try_clone()?));
+        let pipes = self.orphans.iter().map(pipe).collect::<io::Result<_>>()?;
+        EarlyOutput::start(pipes, LogStore::at(Arc::new(LocalFiles), data.output())).map(Some)
     }
 }
 

@@ -32,8 +32,12 @@ impl Jobs {
         // Delayed heartbeats can renew a lease, and yet lack the result.
         let is_heard =
             fleet.registration(attempt.executor).is_none_or(|it| it.renewal_sent >= attempt.released_at);
-        let has_lease =
-            is_heard && !fleet.has_lapsed_since(judge, process.machine, judge.earliest_acceptance());
+        // A heartbeat is answered before its results are in the log. If the masters stall or change at that moment, room
+        // on another machine can come first.
+        let may_be_overtaken = executor != attempt.executor && judge.calm.of_masters() > attempt.released_at;
+        let has_lease = is_heard
+            && !may_be_overtaken
+            && !fleet.has_lapsed_since(judge, process.machine, judge.earliest_acceptance());
         let is_back = (has_lease || machine == Some(process.machine))
             && fleet.has_always_joined_since(process.machine, attempt.executor);
         judge.check(Promise::ResultKept, !is_back, || {

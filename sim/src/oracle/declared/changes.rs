@@ -110,9 +110,22 @@ fn check_pace(ledger: &mut Ledger, step: &Step<'_>, (id, job): (&JobId, &pb::Job
         .iter()
         .any(|it| !it.fetching.is_empty());
     let has_absent = online().any(|(_, task)| step.after.is_cut_off(ExecutorId(task.executor)));
-    let must_keep_all =
-        is_fetching || has_absent || online().all(|(_, task)| has_no_successor(step.after, job, task));
+    let is_tied = |key: &TaskKey| has_drained_volume(step.after, key, version);
+    let is_current = |task: &pb::Task| task.version == version && task.epoch >= memory.restarted_at;
+    let must_keep_all = is_fetching
+        || has_absent
+        || online().all(|(_, task)| has_no_successor(step.after, job, task))
+        || (online().any(|(key, _)| is_tied(key))
+            && online().all(|(key, it)| is_tied(key) || is_current(it)));
     ledger.check(Invariant::RollsOn, available < step.after.tasks(id).count() as u32 || must_keep_all, says);
+}
+
+/// Whether a task could not start in `version`, because its volumes are on a drained executor.
+fn has_drained_volume(state: &State, key: &TaskKey, version: u32) -> bool {
+    let is_own = |it: &v2::VolumeName| (it.job.as_str(), it.task) == (key.job.as_str(), key.number);
+    let is_drained = |directory| state.executors().any(|it| it.directory == directory && it.drain != 0);
+    state.job_tail(&key.job, version).is_some_and(|tail| !tail.volumes.is_empty())
+        && state.volumes().any(|it| it.id.as_ref().is_some_and(is_own) && is_drained(it.directory))
 }
 
 /// The number from which on tasks are left over from a larger size.

@@ -54,7 +54,10 @@ impl Launches {
         let after_flags = launch.arguments.iter().skip_while(|word| *word != "--").nth(1);
         let has_image = after_flags == job.container.as_ref().map(|container| &container.image);
 
-        let is_right = is_apart && has_epoch && has_volumes && has_image;
+        let inherits = |name: &str| launch.variables.lines().any(|line| line == format!("{name}=executor"));
+        let is_filtered = !inherits("QUORATE_PASSWORD") && (job.inherit_environment || !inherits("EDITOR"));
+
+        let is_right = is_apart && is_filtered && has_epoch && has_volumes && has_image;
         simulation.world().ledger.check(Invariant::RightMachine, is_right, || {
             format!(
                 "{id} has a user of its own: {is_apart}, its image: {has_image}, and {:?}",

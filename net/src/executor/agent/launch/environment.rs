@@ -6,11 +6,32 @@ use crate::executor::{
 };
 use std::{collections::BTreeMap, ffi::OsString, path::Path};
 
+/// The variables that a clean environment inherits from the executor's.
+const INHERITED: [&str; 3] = ["PATH", "LANG", "TZ"];
+/// It may have been set for the command line, in the shell that started the executor.
+const PASSWORD: &str = "QUORATE_PASSWORD";
+
 /// Variables by their names. A later value replaces an earlier one.
 #[derive(Default)]
 pub(crate) struct Environment(pub(crate) BTreeMap<OsString, OsString>);
 
 impl Environment {
+    /// What an attempt gets of the executor's `variables`. `withheld` names those that no task inherits.
+    pub(crate) fn inherited(
+        attempt: &TaskAttempt,
+        variables: impl Iterator<Item = (OsString, OsString)>,
+        withheld: &[&str],
+    ) -> Self {
+        let is_inherited = |name: &OsString| {
+            if is_clean(attempt) {
+                INHERITED.iter().any(|it| name == it)
+            } else {
+                name != PASSWORD && withheld.iter().all(|it| name != it)
+            }
+        };
+        Self(variables.filter(|(name, _)| is_inherited(name)).collect())
+    }
+
     /// Makes the attempt's directory its home, unless it inherits the executor's and can use that.
     pub(crate) fn set_home(&mut self, attempt: &TaskAttempt, directory: &Path, is_other_user: bool) {
         if is_clean(attempt) || is_other_user {
@@ -47,7 +68,7 @@ impl Environment {
     }
 }
 
-pub(crate) fn is_clean(attempt: &TaskAttempt) -> bool {
+fn is_clean(attempt: &TaskAttempt) -> bool {
     !attempt.definition.inherit_environment
 }
 

@@ -39,7 +39,8 @@ impl Launcher {
         Self { users: UserPool::new(TaskUsers { ids, projects: [].into() }, 0), engine }
     }
 
-    /// Prepares an attempt. The volumes of its task are in the relative directory `JOB/TASK`.
+    /// Prepares an attempt. The volumes of its task are in the relative directory `JOB/TASK`. The executor's own variables
+    /// are `PATH`, `EDITOR` and `QUORATE_PASSWORD`, each with the value `executor`.
     ///
     /// # Errors
     /// No user id is free, or a variable cannot be passed to a container.
@@ -58,7 +59,8 @@ impl Launcher {
         let text =
             |value: Option<&[u8]>| OsString::from(&*String::from_utf8_lossy(value.unwrap_or_default()));
         let secrets = Vec::from_iter(secrets.map(|it| (it.variable.clone(), text(it.value.as_deref()))));
-        let mut environment = Environment::default();
+        let executor = ["PATH", "EDITOR", "QUORATE_PASSWORD"].map(|name| (name.into(), "executor".into()));
+        let mut environment = Environment::inherited(attempt, executor.into_iter(), &[]);
         environment.set_home(attempt, Path::new("work"), true);
         environment.add_own(attempt, &secrets);
 

@@ -5,7 +5,6 @@ mod cgroups;
 mod container;
 mod data;
 mod descriptors;
-mod environment;
 mod fault;
 mod files;
 mod guard;

@@ -497,7 +497,7 @@ impl Processes {
     /// Makes a guard run `argv` as a plain process, in the attempt's directory and environment.
     fn execute(&self, command: &mut Command, workplace: &Workplace, argv: &[String]) {
         let attempt = &workplace.attempt;
-        let mut environment = Environment::inherited(attempt, self.withheld);
+        let mut environment = Environment::inherited(attempt, std::env::vars_os(), self.withheld);
         environment.set_home(attempt, &workplace.directory, workplace.user.is_some());
         environment.add_own(attempt, &workplace.secrets);
 

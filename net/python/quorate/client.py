@@ -12,7 +12,7 @@ from typing import Self, TypeVar
 
 from . import limits
 from .endpoint import Endpoint, Failed
-from .errors import Code, Error, Refused, Unavailable
+from .errors import Code, Error, Refused, Unavailable, Untrusted
 from .forks import PerProcess, current_process
 from .messages import Message
 from .schema import Schema
@@ -83,11 +83,15 @@ class Client:
         return int(self.call("v1/timestamps/allocate", count=1)["first"])
 
     def watch(self, route: str, /, **request: object) -> Iterator[Message]:
-        """Yields the replies of a stream without end. If its master fails, it goes on at another, where it was."""
+        """Yields the replies of a stream without end. If its master fails, it goes on at another, where it was.
+
+        After its first reply, it outlasts an outage of any length.
+        """
         if route not in limits.SILENCE_SECONDS:
             raise ValueError(f"route is {route!r}: it must be one of {', '.join(limits.SILENCE_SECONDS)}")
 
         schema = self._described(self.patience)
+        request = schema.encode_watch(route, request)
         silence = limits.SILENCE_SECONDS[route]
         # A frozen master takes a whole silence, and must not leave the others without time.
         patience = Patience(silence, silence + self.patience.total)
@@ -97,7 +101,7 @@ class Client:
             lines = endpoint.stream(route, request, silence)
             return itertools.chain([next(lines)], lines)
 
-        # Each round yields a reply, or else ends the watch when the patience is used up.
+        has_begun = False
         while True:
             reader = current_process()
             try:
@@ -106,6 +110,7 @@ class Client:
                     if "position" in reply:
                         request.pop("from_now", None)
                         request["after"] = reply["position"]
+                    has_begun = True
                     yield reply
 
                     # The child of a fork would take lines away from its parent, so it opens a stream of its own.
@@ -113,6 +118,10 @@ class Client:
                         break
             except Failed as failure:
                 log.info("%s goes on at another master: %s", route, failure)
+            except Unavailable as error:
+                if not has_begun or isinstance(error, Untrusted):
+                    raise
+                log.warning("%s keeps waiting: %s", route, error)
 
     def close(self) -> None:
         slot = self._slot.get()
@@ -197,4 +206,5 @@ class Client:
             time.sleep(random.uniform(pause / 2, pause))
             pause = min(2 * pause, limits.LAST_PAUSE_SECONDS)
 
-        raise Unavailable(f"no leader has answered: {'; '.join(dict.fromkeys(reasons))}")
+        kind = Untrusted if len(distrusted) == len(self._endpoints) else Unavailable
+        raise kind(f"no leader has answered: {'; '.join(dict.fromkeys(reasons))}")

@@ -87,10 +87,15 @@ class Endpoint:
         process = current_process()
         connection = self._connection(seconds)
         response = None
+        is_reusable = True
 
         try:
             connection.sock.settimeout(seconds)
-            connection.request("POST" if body else "GET", f"/{route}", body, self._headers)
+            try:
+                connection.request("POST" if body else "GET", f"/{route}", body, self._headers)
+            except (ConnectionError, ssl.SSLEOFError):
+                # A master rejects some requests, such as very large ones, and closes before it has read all of them.
+                is_reusable = False
             response = connection.getresponse()
             if response.status != http.HTTPStatus.OK:
                 raise _error_of(response)
@@ -101,7 +106,7 @@ class Endpoint:
             self.close()
             raise Failed(repr(error), sent=True) from error
         finally:
-            self._put_back(connection, response if process == current_process() else None)
+            self._put_back(connection, response if is_reusable and process == current_process() else None)
 
     def _connection(self, seconds: float) -> http.client.HTTPConnection:
         pool = self._pool.get()

@@ -39,5 +39,9 @@ class Unavailable(Error):
     """No leader has answered in time. A change may have been applied, but at most once."""
 
 
+class Untrusted(Unavailable):
+    """No master has a certificate that the client trusts, so waiting will not help."""
+
+
 class LeaseLost(Error):
     """The cluster may have gone on without this participant."""

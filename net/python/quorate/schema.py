@@ -1,6 +1,7 @@
 """What the masters' own description says of their routes, so that the client needs no list of them."""
 
 import base64
+import reprlib
 from collections.abc import Callable
 from typing import Any
 
@@ -25,6 +26,11 @@ class Schema:
         encoded: Message = self._converted(self._request(route), request, _encoded)
         return encoded
 
+    def encode_watch(self, route: str, request: Message) -> Message:
+        """Leaves texts as they are: a caller may have kept its position in the masters' own form, with base64."""
+        encoded: Message = self._converted(self._request(route), request, lambda _, text: text)
+        return encoded
+
     def decode(self, route: str, reply: Message) -> Message:
         """JSON has 64-bit numbers and bytes as strings, and timestamps that are compared as strings go wrong."""
         (content,) = self._operation(route)["responses"]["200"]["content"].values()
@@ -43,20 +49,36 @@ class Schema:
     def _resolved(self, kind: Message) -> Message:
         return self._types[kind["$ref"].rpartition("/")[2]] if "$ref" in kind else kind
 
-    def _converted(self, kind: Message, value: Any, convert: Callable[[Message, str], object]) -> Any:
+    def _converted(self, kind: Message, value: Any, convert: Callable[[Message, str], object], field: str = "") -> Any:
         kind = self._resolved(kind)
 
         match value:
             case dict():
                 # A field of a newer master is not described, and stays as it is.
                 fields = kind.get("properties", {})
-                return {name: self._converted(fields.get(name, {}), it, convert) for name, it in value.items()}
+                return {name: self._converted(fields.get(name, {}), it, convert, name) for name, it in value.items()}
             case list() | tuple():
-                return [self._converted(kind.get("items", {}), it, convert) for it in value]
+                return [self._converted(kind.get("items", {}), it, convert, field) for it in value]
             case str():
                 return convert(kind, value)
-            case _:
+            case None | int() | float() | bytes() | bytearray():
                 return value
+            case _ if kind.get("format") == "byte" and _is_buffer(value):
+                return memoryview(value).tobytes()
+            # The numbers and arrays of NumPy, pandas, PyTorch and the module `array`.
+            case _ if hasattr(value, "tolist") and type(plain := value.tolist()) is not type(value):
+                return self._converted(kind, plain, convert, field)
+            case _:
+                valid = "a number, a bool, a str, bytes, a list or a dict"
+                raise TypeError(f"{field} is {reprlib.repr(value)}, a {type(value).__name__}: it must be {valid}")
+
+
+def _is_buffer(value: Any) -> bool:
+    try:
+        memoryview(value)
+    except TypeError:
+        return False
+    return True
 
 
 def _encoded(kind: Message, text: str) -> object:

@@ -2,6 +2,7 @@
 
 import concurrent.futures
 import contextlib
+import decimal
 import itertools
 import signal
 import ssl
@@ -9,6 +10,7 @@ import sys
 import threading
 import time
 
+import numpy as np
 import pytest
 import quorate
 from cluster import Cluster, Master
@@ -44,6 +46,9 @@ def test_pip_installs_it_with_its_types_and_it_needs_nothing_else(alone, tmp_pat
     version = run(PROGRAM, "--version").stdout.split()[1]
     assert [it.name for it in tmp_path.glob("*.dist-info")] == [f"quorate-{version}.dist-info"]
 
+    licence = tmp_path / f"quorate-{version}.dist-info/licenses/LICENSE"
+    assert licence.read_text() == (ROOT / "LICENSE").read_text()
+
     # -S: without any other package.
     program = f"import quorate; print(quorate.Client({alone.endpoints!r}).timestamp())"
     assert int(run("env", f"PYTHONPATH={tmp_path}", sys.executable, "-S", "-c", program).stdout) > 0
@@ -57,6 +62,52 @@ def test_numbers_and_bytes_come_back_as_they_went(alone):
     assert isinstance(revision, int)
     with pytest.raises(quorate.Refused, match=str(2**63 + 1)):
         alone.client.call("v1/participants/get", id=2**63 + 1)
+
+
+@pytest.mark.parametrize("three", [np.int64(3), np.uint64(3), np.int32(3), np.uint8(3), np.array(3)])
+def test_numpy_numbers_are_sent_as_numbers(alone, three):
+    fields = np.array([{**FIELDS[0], "primary_key": np.True_}])
+    name = np.str_(f"{type(three).__name__}_channels")
+    assert alone.client.call(CREATE, name=name, fields=fields, channels=three)["channels"] == 3
+
+
+def test_an_array_in_the_place_of_bytes_is_sent_as_its_memory(alone):
+    alone.client.call("v1/key-value-store/put", key=memoryview(b"array"), value=np.array([1, 9, 2], "<u2")[::2])
+    assert alone.client.call("v1/key-value-store/get", key=b"array")["item"]["value"] == b"\1\0\2\0"
+
+
+@pytest.mark.parametrize("value", [{3}, decimal.Decimal(3), np.complex64(3)])
+def test_a_value_that_json_lacks_is_rejected_with_its_field(alone, value):
+    with pytest.raises(TypeError, match=r"channels is .*3.*: it must be a number"):
+        alone.client.call(CREATE, name="odd", fields=FIELDS, channels=value)
+
+
+@pytest.mark.parametrize("mebibytes", [2, 5, 20, 60])
+def test_a_request_that_is_too_large_is_refused_with_the_limit(alone, mebibytes):
+    with pytest.raises(quorate.Refused, match=r"\d{6,}"):
+        alone.client.call("v1/key-value-store/put", key=b"large", value=bytes(mebibytes << 20))
+    assert alone.client.timestamp() > 0
+
+
+def test_a_watch_outlasts_an_outage_that_ends_a_call(caplog):
+    with serving(1) as cluster, concurrent.futures.ThreadPoolExecutor() as threads:
+        (master,) = cluster.masters
+        client = cluster.enter_context(quorate.Client(cluster.endpoints, patience=PATIENT))
+        client.timestamp()
+        client.patience = quorate.Patience(total=0.1)
+        feed = client.watch("v1/feeds/watch", feed="FEED_DEFINITIONS", from_now=np.True_)
+        next(feed)
+
+        master.running.kill()
+        names = (it["collection"]["name"] for reply in itertools.islice(feed, SOON) for it in reply["messages"])
+        name = threads.submit(next, names)
+        try:
+            wait_until("the patience is used up", lambda: "keeps waiting" in caplog.text or name.done())
+        finally:
+            cluster.start_master(master)
+
+        cluster.client.call(CREATE, name="after", fields=FIELDS)
+        assert name.result() == "after"
 
 
 def test_a_refusal_has_its_code(alone):
@@ -213,6 +264,8 @@ def test_certificates_and_passwords():
         assert ann.call("v1/users/list")["caller"] == "ann"
         with refused(Code.DENIED):
             ann.call(CREATE, name="hers", fields=FIELDS)
+        with pytest.raises(quorate.Refused, match=r"\d{6,}"):
+            connect(certified).call("v1/key-value-store/put", key=b"large", value=bytes(20 << 20))
         with refused(Code.UNAUTHENTICATED):
             connect(trusting, ("ann", "a guess")).call("v1/users/list")
 

@@ -24,7 +24,7 @@ use quorate_net::{
     Client,
     agent::{
         Launch, Launcher, MasterLink,
-        machine::{Attempt, BrokerAccess, Guard, Machine, Order, Output, TaskAttempt},
+        machine::{Attempt, BrokerAccess, Files as _, Guard, Machine, Order, Output, TaskAttempt},
     },
     engine::Role,
     rt::{Duration, Tasks, lock, mpsc, spawn},
@@ -176,7 +176,11 @@ impl Machine for Host {
 
     fn inventory(&self) -> Option<Inventory> {
         let world = self.simulation.world();
-        world.executors[self.place].directory.as_ref().map(|directory| directory.inventory(Vec::new()))
+        let executor = &world.executors[self.place];
+
+        let mut inventory = executor.directory.as_ref()?.inventory(Vec::new());
+        inventory.has_files = !executor.files.names(super::RESOURCES.as_ref()).is_empty();
+        Some(inventory)
     }
 
     async fn store_results(&self, results: Vec<pb::AttemptReport>) -> io::Result<()> {

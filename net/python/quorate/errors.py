@@ -45,3 +45,7 @@ class Untrusted(Unavailable):
 
 class LeaseLost(Error):
     """The cluster may have gone on without this participant."""
+
+
+class NotServed(Error):
+    """This writer or query node cannot answer a read. The reader should refresh its routes and try again."""

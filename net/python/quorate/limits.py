@@ -29,3 +29,15 @@ TRIES_PER_LEASE = 4
 
 # The streams that can go on at another master, and after how long a silence they do: three signs of life are missing.
 SILENCE_SECONDS = {"v1/feeds/watch": 3.0, "v2/routes/watch": 3.0, "v2/collections/watch": 30.0}
+
+# How many calls of one callback of a writer or query node run at a time: the default, and the most.
+THREADS = 4
+MOST_THREADS = 256
+# The pause after a callback has failed, before it is called for the same segment or channel again.
+RETRY_SECONDS = 1.0
+# How long a read waits at a writer for its tick.
+TICK_SECONDS = 2.0
+# The masters' limits for a report: the items in one list, a position in a row log, and a segment's location.
+REPORT_ITEMS = 1_000
+POSITION_BYTES = 256
+LOCATION_BYTES = 256

@@ -123,21 +123,24 @@ def test_parent_and_child_each_get_every_message_of_a_watch(alone):
 
 def test_a_participant_stays_with_the_process_that_joined(alone):
     def work():
-        for use in writer.heartbeat, writer.check, proxy.wait, proxy.write().__enter__, writing.close:
+        uses = [writer.heartbeat, writer.check, proxy.wait, proxy.write().__enter__, writing.close]
+        for use in *uses, node.wait, lambda: node.segments([]):
             with pytest.raises(quorate.LeaseLost, match="forked"):
                 use()
         writer.leave()
         proxy.leave()
+        node.leave()
 
     with (
         quorate.Participant(alone.client, quorate.Role.WRITER, "writer", lease=60) as writer,
         quorate.Proxy(alone.client, "proxy", lease=60) as proxy,
+        quorate.QueryNode(alone.client, "node", load=pytest.fail, memory_bytes=1 << 20, lease=60) as node,
         contextlib.ExitStack() as writing,
     ):
         writing.enter_context(proxy.write())
         in_child(work)
 
-        for participant in writer, proxy:
+        for participant in writer, proxy, node:
             alone.client.call("v1/participants/get", id=participant.id)
             for duplicate in copy.copy, copy.deepcopy, pickle.dumps:
                 with pytest.raises(TypeError, match="cannot be copied"):

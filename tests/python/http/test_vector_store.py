@@ -172,6 +172,35 @@ def test_searches_are_exact_while_a_writer_a_query_node_and_the_leader_are_kille
         assert "writer-3" not in [it["writer_name"] for it in store.owners()], "it has left before its lease has ended"
 
 
+def test_the_store_outlasts_other_collections_and_a_new_one_of_its_name():
+    def create(name, fields, channels):
+        cluster.client.call("v1/collections/create", name=name, fields=fields, channels=channels)
+        cluster.client.call("v2/collections/load", collection=name)
+
+    with serving(1) as cluster:
+        create("plain", FIELDS[:1], 1)
+        create("photos", FIELDS, 1)
+        store = Store(cluster)
+        store.start("proxy", "proxy", "--listen", f"127.0.0.1:{store.proxy.port}")
+        store.start("writer", "writer")
+        store.start("query-node", "node")
+        store.until("all have joined", lambda: len(cluster.client.call("v1/participants/list")["participants"]) == 3)
+
+        for row, (dimension, channels) in enumerate([(DIMENSION, 2), (3, 1), (3, 1)]):
+            cluster.client.call("v1/collections/drop", name="photos")
+            create("photos", [FIELDS[0], {**FIELDS[1], "dimension": dimension}], channels)
+
+            point = [1] * dimension
+            assert store.post("/search", vector=point) == (200, [])
+            status, answer = store.post("/insert", ids=[row], vectors=[point])
+            assert status == 200, answer
+            assert store.post("/search", vector=point) == (200, [{"id": row, "distance": 0}])
+
+            cluster.client.call("v2/segments/flush", collection="photos")
+            store.until("the segment is loaded", store.fullest_node)
+            assert store.post("/search", vector=point) == (200, [{"id": row, "distance": 0}])
+
+
 def kill_one_of_each(store):
     # The writer's successor begins in the middle of the row log, with rows that no file has.
     writer = store.until("a checkpoint", store.writer_with_a_checkpoint)

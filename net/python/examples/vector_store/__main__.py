@@ -6,16 +6,13 @@ import os
 import pathlib
 import signal
 import sys
-from collections.abc import Callable
 
-import limits
+import query_node
 import quorate
-import wire
+import writer
 from compactor import Compactor
 from process import Process, log
 from proxy import Proxy
-from query_node import QueryNode
-from writer import Writer
 
 # Those of `quorate dev`.
 DEV_MASTERS = "127.0.0.1:7701,127.0.0.1:7703,127.0.0.1:7705"
@@ -35,21 +32,6 @@ def arguments() -> argparse.Namespace:
     return parser.parse_args()
 
 
-def take_part(run: Callable[[str], None], listen: str, handlers: wire.Handlers) -> None:
-    address = wire.serve(listen, handlers)
-    log.info("listens at %s", address)
-
-    for _ in range(limits.JOINS):
-        try:
-            run(address)
-        except quorate.Refused as refusal:
-            if refusal.code is not quorate.Code.NOT_FOUND:
-                raise
-            log.warning("joins again: %s", refusal)
-
-    sys.exit(f"error: the cluster has removed this process {limits.JOINS} times")
-
-
 def main(flags: argparse.Namespace, client: quorate.Client) -> None:
     name = flags.name or f"{flags.role}-{os.getpid()}"
     logging.basicConfig(level=logging.INFO, format=f"%(asctime)s {name} %(message)s")
@@ -58,14 +40,11 @@ def main(flags: argparse.Namespace, client: quorate.Client) -> None:
 
     match flags.role:
         case "proxy":
-            proxy = Proxy(process, flags.collection)
-            take_part(proxy.run, flags.listen, {"/insert": proxy.insert, "/search": proxy.search})
+            Proxy(process, flags.collection).run(flags.listen)
         case "writer":
-            writer = Writer(process)
-            take_part(writer.run, flags.listen, {"/search": writer.search})
+            writer.run(process, flags.listen)
         case "query-node":
-            node = QueryNode(process, flags.memory_bytes)
-            take_part(node.run, flags.listen, {"/search": node.search})
+            query_node.run(process, flags.listen, flags.memory_bytes)
         case "compactor":
             Compactor(process, flags.keep_garbage).run()
 

@@ -8,8 +8,8 @@ from collections.abc import Iterator
 import limits
 import numpy as np
 import storage
-from process import Process, log, repeat
-from quorate import Message, Refused
+from process import Process, log
+from quorate import Code, Message, Refused, Unavailable
 
 
 class Compactor:
@@ -21,7 +21,16 @@ class Compactor:
         self.listed_at: dict[int, float] = {}
 
     def run(self) -> None:
-        repeat(self.step, lambda: limits.COMPACTION_SECONDS)
+        while True:
+            # The next round makes up for one that has failed.
+            try:
+                self.step()
+            except (Unavailable, Refused) as error:
+                if isinstance(error, Refused) and error.code is not Code.EXHAUSTED:
+                    raise
+                log.warning("%s", error)
+
+            time.sleep(limits.COMPACTION_SECONDS)
 
     def step(self) -> None:
         # Only segments of one partition and channel can be merged.

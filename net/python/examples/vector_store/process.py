@@ -3,11 +3,8 @@
 import dataclasses
 import logging
 import pathlib
-import time
-from collections.abc import Callable
-from typing import NoReturn
 
-from quorate import Client, Code, Refused, Unavailable
+from quorate import Client
 
 log = logging.getLogger("store")
 
@@ -19,18 +16,3 @@ class Process:
     name: str
     # In seconds.
     lease: float
-
-
-def repeat(step: Callable[[], None], pause: Callable[[], float]) -> NoReturn:
-    """The life of a process. A step that fails need not be made up for: the masters ask until a thing is done."""
-    while True:
-        try:
-            step()
-        except Unavailable as error:
-            log.warning("%s", error)
-        except Refused as refusal:
-            if refusal.code is not Code.EXHAUSTED:
-                raise
-            log.warning("%s", refusal)
-
-        time.sleep(pause())

@@ -3,68 +3,112 @@
 import collections
 import math
 import random
+import sys
 import threading
 import time
+from collections.abc import Callable
+from typing import TypeVar
 
 import limits
 import numpy as np
 import quorate
 import storage
 import wire
-from process import Process
+from process import Process, log
 from quorate import Message
 from rows import row_type
 from wire import NotNow
 
+T = TypeVar("T")
+
+
+class Collection:
+    """A collection that is dropped and created again has another id, and may have other fields."""
+
+    def __init__(self, process: Process, name: str) -> None:
+        described = process.client.call("v1/collections/get", name=name)
+        self.id: int = described["id"]
+        self.row_type = row_type(described)
+        channels = range(described["channels"])
+        self.row_logs = [storage.RowLog(process.directory, self.id, it, self.row_type) for it in channels]
+
+    def checked(self, vector: list[float]) -> list[float]:
+        numbers, shape = np.asarray(vector, dtype=np.float32), self.row_type["vector"].shape
+        if numbers.shape != shape or not np.isfinite(numbers).all():
+            raise ValueError(f"a vector must be a list of {shape[0]} finite numbers")
+        return list(numbers.tolist())
+
 
 class Proxy:
-    def __init__(self, process: Process, collection: str) -> None:
+    def __init__(self, process: Process, name: str) -> None:
         self.process = process
         self.client = process.client
-        self.collection = self.client.call("v1/collections/get", name=collection)
-        self.row_type = row_type(self.collection)
-        self.row_logs = [
-            storage.RowLog(process.directory, self.collection["id"], channel, self.row_type)
-            for channel in range(self.collection["channels"])
-        ]
+        self.name = name
+        self.collection = Collection(process, name)
 
         self.me: quorate.Proxy | None = None
         self.routes = quorate.Routes()
         self.routes_lock = threading.Lock()
 
-    def run(self, address: str) -> None:
-        with quorate.Proxy(self.client, self.process.name, address=address, lease=self.process.lease) as self.me:
-            self.me.wait()
+    def run(self, listen: str) -> None:
+        process = self.process
+        server = wire.Server(listen, {"/insert": self.insert, "/search": self.search})
+        server.start()
+
+        for _ in range(limits.JOINS):
+            with quorate.Proxy(self.client, process.name, address=server.address, lease=process.lease) as self.me:
+                try:
+                    self.me.wait()
+                except quorate.Refused as refusal:
+                    if refusal.code is not quorate.Code.NOT_FOUND:
+                        raise
+                    log.warning("joins again: %s", refusal)
+
+        sys.exit(f"error: the cluster has removed this proxy {limits.JOINS} times")
+
+    def on_collection(self, action: Callable[[Collection], T]) -> T:
+        """If the action is rejected, and the name has a new collection by now, it is repeated with that one."""
+        known = self.collection
+        try:
+            return action(known)
+        except (ValueError, quorate.Refused):
+            self.collection = current = Collection(self.process, self.name)
+            if current.id == known.id:
+                raise
+            return action(current)
 
     def insert(self, ids: list[int], vectors: list[list[float]]) -> Message:
         """After the status 503, the rows may or may not be in the store."""
         if not ids or len(ids) != len(vectors) or not all(isinstance(it, int) for it in ids):
             raise ValueError("ids and vectors must be lists of the same length, with one integer for each vector")
+        return self.on_collection(lambda collection: self.append(collection, ids, vectors))
+
+    def append(self, collection: Collection, ids: list[int], vectors: list[list[float]]) -> Message:
         if self.me is None:
             raise NotNow("this proxy has not joined yet")
 
-        rows = np.zeros(len(ids), self.row_type)
+        rows = np.zeros(len(ids), collection.row_type)
         rows["id"] = ids
-        rows["vector"] = [self.checked(vector) for vector in vectors]
-        channel = random.randrange(len(self.row_logs))
+        rows["vector"] = [collection.checked(vector) for vector in vectors]
+        channel = random.randrange(len(collection.row_logs))
 
         for _ in range(limits.ASSIGNMENTS):
-            rows["segment"], expires = self.assign(channel, len(rows))
+            rows["segment"], expires = self.assign(collection, channel, len(rows))
 
             with self.me.write() as timestamp:
                 if timestamp >= expires:
                     continue
                 rows["timestamp"] = timestamp
-                self.row_logs[channel].append(rows)
+                collection.row_logs[channel].append(rows)
 
             # Only here is it sure that the lease has outlasted the append.
             return {"timestamp": timestamp}
 
         raise NotNow(f"the room has expired {limits.ASSIGNMENTS} times before it could be used")
 
-    def assign(self, channel: int, count: int) -> tuple[list[int], int]:
+    def assign(self, collection: Collection, channel: int, count: int) -> tuple[list[int], int]:
         """The segment for each of so many rows, and the timestamp at which that room expires."""
-        demand = {"collection": self.collection["id"], "channel": channel, "rows": count}
+        demand = {"collection": collection.id, "channel": channel, "rows": count}
         reply = self.client.call("v1/segments/assign", demands=[demand])
 
         (assignment,) = reply["assignments"]
@@ -77,7 +121,7 @@ class Proxy:
         if not isinstance(count, int) or not 1 <= count <= limits.NEIGHBOURS:
             raise ValueError(f"count is {count}: it must be 1 to {limits.NEIGHBOURS}")
 
-        query = {"vector": self.checked(vector), "count": count}
+        query = {"vector": self.on_collection(lambda collection: collection.checked(vector)), "count": count}
         timestamp = self.client.timestamp()
         deadline = time.monotonic() + limits.SEARCH_SECONDS
         pause = 0.0
@@ -124,11 +168,5 @@ class Proxy:
 
     def refresh(self) -> None:
         with self.routes_lock:
-            reply = self.client.call("v2/routes/get", collection=self.collection["name"], after=self.routes.position)
+            reply = self.client.call("v2/routes/get", collection=self.name, after=self.routes.position)
             self.routes.apply(reply)
-
-    def checked(self, vector: list[float]) -> list[float]:
-        numbers, shape = np.asarray(vector, dtype=np.float32), self.row_type["vector"].shape
-        if numbers.shape != shape or not np.isfinite(numbers).all():
-            raise ValueError(f"a vector must be a list of {shape[0]} finite numbers")
-        return list(numbers.tolist())

@@ -37,15 +37,15 @@ class RowLog:
 
         sync(self.path)
 
-    def read(self, position: int) -> tuple[Rows, int]:
-        """All rows from the batch with this number on, and the number of the next batch."""
+    def read(self, position: int) -> tuple[list[Rows], int]:
+        """All batches from the one with this number on, and the number of the next batch."""
         paths = (self.path / str(number) for number in itertools.count(position))
         batches = [path.read_bytes() for path in itertools.takewhile(pathlib.Path.exists, paths)]
         if batches:
             # No checkpoint may lie behind a batch that a power loss can take back.
             sync(self.path)
 
-        return np.frombuffer(b"".join(batches), self.row_type), position + len(batches)
+        return [np.frombuffer(batch, self.row_type) for batch in batches], position + len(batches)
 
 
 def store(path: pathlib.Path, rows: Rows) -> None:

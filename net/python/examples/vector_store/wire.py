@@ -20,9 +20,21 @@ class NotNow(Exception):
     """The process cannot answer this, or cannot be reached. Later, or by newer routes, there will be an answer."""
 
 
-def serve(listen: str, handlers: Handlers) -> str:
-    """Answers requests in the background, until the process ends. Returns its address."""
+class Server:
+    """It has its address at once. Callers wait until it is started."""
 
+    def __init__(self, listen: str, handlers: Handlers) -> None:
+        host, _, port = listen.rpartition(":")
+        self.server = http.server.ThreadingHTTPServer((host, int(port)), handler(handlers))
+        self.address = f"{host}:{self.server.server_port}"
+
+    def start(self) -> None:
+        """Answers requests in the background, until the process ends."""
+        threading.Thread(target=self.server.serve_forever, daemon=True).start()
+        log.info("listens at %s", self.address)
+
+
+def handler(handlers: Handlers) -> type[http.server.BaseHTTPRequestHandler]:
     class Handler(http.server.BaseHTTPRequestHandler):
         timeout = limits.ANSWER_SECONDS
 
@@ -55,10 +67,7 @@ def serve(listen: str, handlers: Handlers) -> str:
                 raise ValueError(f"the path is {self.path}: it must be one of {', '.join(handlers)}")
             return handlers[self.path](**request)
 
-    host, _, port = listen.rpartition(":")
-    server = http.server.ThreadingHTTPServer((host, int(port)), Handler)
-    threading.Thread(target=server.serve_forever, daemon=True).start()
-    return f"{host}:{server.server_port}"
+    return Handler
 
 
 def ask(address: str, path: str, request: Message) -> Any:

@@ -175,7 +175,7 @@ class Client:
 
     def _anywhere(self, attempt: Callable[[Endpoint, float], T], patience: Patience, is_change: bool = False) -> T:
         """Tries the masters in turn, from the one that has answered last. Each passes a request on to the leader."""
-        deadline = time.monotonic() + patience.total
+        deadline = time.monotonic() + float(patience.total)
         pause = limits.FIRST_PAUSE_SECONDS
         index = self._current
         # Each reason, not only the last: the last try has what is left of the time, so its silence says little.
@@ -186,7 +186,7 @@ class Client:
         while (left := deadline - time.monotonic()) > 0:
             endpoint = self._endpoints[index]
             try:
-                return attempt(endpoint, min(left, patience.each))
+                return attempt(endpoint, float(min(left, patience.each)))
             except Refused as refusal:
                 if may_be_applied and refusal.code in BEFORE_THE_SESSION:
                     raise Unavailable(f"an earlier try may have been applied, and now: {refusal}") from refusal

@@ -60,9 +60,10 @@ class Participant(ProcessBound):
         # The tick with which a proxy begins.
         self.first_tick: int = joined["tick"]
         self._client = client
-        self._lease: float = joined["ttl_ms"] / 1000
+        # In seconds, as the masters have granted it.
+        self.lease: float = joined["ttl_ms"] / 1000
         # The leader counts from when a request arrives, which is later. So the participant stops first.
-        self._leased_until = sent + self._lease
+        self._leased_until = sent + self.lease
         self._interval = limits.FIRST_PAUSE_SECONDS
         self._last_sent = sent
         self._proxies_tick = 0
@@ -71,11 +72,11 @@ class Participant(ProcessBound):
         """Renews the lease. NOT_FOUND: the participant was removed, and must join again with empty memory."""
         self._check_process()
         sent = self._last_sent = time.monotonic()
-        patience = Patience(self._lease / limits.TRIES_PER_LEASE, self._lease)
+        patience = Patience(self.lease / limits.TRIES_PER_LEASE, self.lease)
         request = {"participant": self.id, "tick": tick, "channels": list(channels)}
         reply = cast(HeartbeatReply, self._client.call("v2/participants/heartbeat", patience, **request))
 
-        self._leased_until = sent + self._lease
+        self._leased_until = sent + self.lease
         self._interval = reply["interval_ms"] / 1000
         # A new leader may know less than the last one.
         reply["proxies_tick"] = self._proxies_tick = max(self._proxies_tick, reply["proxies_tick"])
@@ -89,7 +90,7 @@ class Participant(ProcessBound):
         """Raises `LeaseLost` unless the cluster is sure to have waited for the participant until now."""
         self._check_process()
         if time.monotonic() >= self._leased_until:
-            raise LeaseLost(f"participant {self.id} has left, or had no heartbeat answered for {self._lease:g} s")
+            raise LeaseLost(f"participant {self.id} has left, or had no heartbeat answered for {self.lease:g} s")
 
     def leave(self) -> None:
         """Lets the cluster go on at once, and not when the lease has ended. In a child, it does nothing."""

@@ -12,7 +12,7 @@ from .errors import Error, NotServed
 from .member import Assignee
 from .messages import CopyAssignment, CopyKey, HeartbeatReply, Message
 from .participant import Participant, Role
-from .workers import Workers
+from .workers import Workers, check_callbacks
 
 T = TypeVar("T")
 # A replica's segment and epoch.
@@ -38,11 +38,10 @@ class QueryNode(Assignee, Generic[T]):
         threads: int = limits.THREADS,
     ) -> None:
         """`load` returns a segment's data, and how many bytes that takes. Up to `threads` calls run at a time."""
+        check_callbacks(load=load)
         self._client = client
         self._load = load
-        self._loaders = Workers(threads)
-        # A report that gets no answer must leave time for the next heartbeat.
-        self._patience = Patience(lease / limits.TRIES_PER_LEASE, lease / limits.TRIES_PER_LEASE)
+        self._loaders, self._releaser = Workers(threads), Workers(1)
 
         self._lock = threading.Lock()
         # The data and its size, by segment and epoch: the release of an earlier replica must not drop a later one.
@@ -50,11 +49,13 @@ class QueryNode(Assignee, Generic[T]):
         # The replicas that are still to be loaded, and those for which `load` is running.
         self._wanted: set[Key] = set()
         self._loading: set[Key] = set()
+        # Released data may have finalizers, which must run neither under the lock nor between two heartbeats.
+        self._released: list[object] = []
 
         def join() -> Participant:
             return Participant(client, Role.QUERY_NODE, name, address=address, lease=lease, memory_bytes=memory_bytes)
 
-        super().__init__(name, join, [self._loaders])
+        super().__init__(name, join, [self._loaders, self._releaser])
 
     def segments(self, ids: Iterable[int]) -> list[T]:
         """The data of these segments, in this order. Raises `NotServed` unless the node holds all of them."""
@@ -72,6 +73,8 @@ class QueryNode(Assignee, Generic[T]):
         with self._lock:
             for copy in reply["release"]:
                 self._drop(*_key(copy))
+            if self._released:
+                self._releaser.submit("free released segments", self._free)
             # The file of a released segment may be deleted, so a running load has to end first.
             released = [copy for copy in reply["release"] if _key(copy) not in self._loading]
 
@@ -86,8 +89,10 @@ class QueryNode(Assignee, Generic[T]):
 
         if loaded or released:
             report = {"loaded": loaded[: limits.REPORT_ITEMS], "released": released[: limits.REPORT_ITEMS]}
+            # A report that gets no answer must leave time for the next heartbeat.
+            seconds = self._participant.lease / limits.TRIES_PER_LEASE
             try:
-                self._client.call("v2/query-nodes/report", self._patience, participant=self.id, **report)
+                self._client.call("v2/query-nodes/report", Patience(seconds, seconds), participant=self.id, **report)
             except Error as error:
                 # The masters repeat their instructions until a report arrives.
                 log.warning("query node %d could not report: %s", self.id, error)
@@ -116,10 +121,20 @@ class QueryNode(Assignee, Generic[T]):
     def _drop(self, segment: int, epoch: int) -> None:
         self._wanted.discard((segment, epoch))
         replicas = self._held.get(segment, {})
-        if replicas.pop(epoch, None) and not replicas:
-            del self._held[segment]
+        if epoch in replicas:
+            self._released.append(replicas.pop(epoch))
+            if not replicas:
+                del self._held[segment]
+
+    def _free(self) -> None:
+        while self._released:
+            with self._lock:
+                released, self._released = self._released, []
+            released.clear()
 
     def _discard_all(self) -> None:
         with self._lock:
-            self._held.clear()
+            self._released.append(self._held)
+            self._held = {}
             self._wanted.clear()
+        self._releaser.submit("free released segments", self._free)

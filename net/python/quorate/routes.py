@@ -34,7 +34,8 @@ class Routes:
                 self.segments[route["segment"]] = route
         self.addresses.update((it["participant"], it["address"]) for it in reply["addresses"])
 
-        self.position = reply["position"]
+        # While a collection is being loaded, a reply has no position.
+        self.position = reply.get("position")
         self.complete = reply["complete"]
         self.channels = reply["channels"]
         self.newest = reply["newest"]

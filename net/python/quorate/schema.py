@@ -63,7 +63,9 @@ class Schema:
                 return convert(kind, value)
             case None | int() | float() | bytes() | bytearray():
                 return value
-            case _ if kind.get("format") == "byte" and _is_buffer(value):
+            case _ if kind.get("format") == "byte":
+                if not _is_buffer(value):
+                    raise TypeError(f"{field} is {reprlib.repr(value)}: it must be bytes, a str or an array of numbers")
                 return memoryview(value).tobytes()
             # The numbers and arrays of NumPy, pandas, PyTorch and the module `array`.
             case _ if hasattr(value, "tolist") and type(plain := value.tolist()) is not type(value):
@@ -75,10 +77,10 @@ class Schema:
 
 def _is_buffer(value: Any) -> bool:
     try:
-        memoryview(value)
-    except TypeError:
+        # The memory of an array of objects holds only their addresses.
+        return memoryview(value).format != "O"
+    except (TypeError, ValueError):
         return False
-    return True
 
 
 def _encoded(kind: Message, text: str) -> object:

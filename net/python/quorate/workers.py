@@ -9,11 +9,17 @@ from . import limits
 from .client import log
 
 
+def check_callbacks(**callbacks: object) -> None:
+    for name, callback in callbacks.items():
+        if not callable(callback):
+            raise TypeError(f"{name} is {callback!r}: it must be a function")
+
+
 class Workers:
     """Daemon threads, so a callback that hangs does not keep the process from ending."""
 
     def __init__(self, count: int) -> None:
-        if not isinstance(count, int) or not 1 <= count <= limits.MOST_THREADS:
+        if not hasattr(count, "__index__") or not 1 <= count <= limits.MOST_THREADS:
             raise ValueError(f"threads is {count!r}: it must be 1 to {limits.MOST_THREADS}")
 
         self._count = count
@@ -42,7 +48,8 @@ class Workers:
             what, job = item
             try:
                 job()
-            except Exception:
+            except BaseException:
+                # That includes `SystemExit` and `asyncio.CancelledError`, which would end only this thread.
                 log.exception("cannot %s; the next try is in %g s", what, limits.RETRY_SECONDS)
                 self._postpone(what)
 

@@ -2,8 +2,9 @@
 
 import dataclasses
 import functools
+import operator
 import threading
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Iterable
 from typing import Generic, TypeVar
 
 from . import limits
@@ -12,7 +13,7 @@ from .errors import Code, Error, NotServed, Refused
 from .member import Assignee, is_temporary
 from .messages import ChannelProgress, HeartbeatReply, Message, Ownership
 from .participant import Participant, Role
-from .workers import Workers
+from .workers import Workers, check_callbacks
 
 T = TypeVar("T")
 
@@ -99,8 +100,9 @@ class Writer(Assignee, Generic[T]):
         """Up to `threads` calls of each callback run at a time.
 
         `read` returns all batches of a row log from a position to the end, and the position after them.
-        `store` writes a segment durably, and returns its location, which must include the ownership's epoch.
+        `store` writes a segment durably, and returns its location, which must include its id and the epoch.
         """
+        check_callbacks(read=read, store=store)
         self._client = client
         self._read, self._store = read, store
         # Separate threads, so that slow storage holds up no tick.
@@ -119,7 +121,7 @@ class Writer(Assignee, Generic[T]):
         *,
         timestamp: int,
         version: int,
-        segments: Collection[int],
+        segments: Iterable[int],
         newest: int,
         timeout: float = limits.TICK_SECONDS,
     ) -> list[T]:
@@ -129,6 +131,7 @@ class Writer(Assignee, Generic[T]):
         """
         self._check_process()
         name = _name(ownership)
+        listed = {_whole_number("a segment", it) for it in segments}
 
         def is_decided() -> bool:
             return name not in self._channels or self._channels[name].tick >= timestamp
@@ -145,7 +148,7 @@ class Writer(Assignee, Generic[T]):
                 raise NotServed(f"the routes have version {version}: rows have left {name} at {channel.version}")
 
             # Query nodes answer for the others.
-            served = (it for number, it in channel.segments.items() if number > newest or number in segments)
+            served = (it for number, it in channel.segments.items() if number > newest or number in listed)
             return [data for segment in served for data in segment.data]
 
     def _progress(self) -> list[ChannelProgress]:
@@ -238,10 +241,19 @@ def _checked(found: Iterable[Batch[T]], position: bytes) -> list[Batch[T]]:
         valid = f"`bytes`, at most {limits.POSITION_BYTES}"
         raise ValueError(f"`read` has returned the position {position!r}: it must be {valid}")
 
-    batches = list(found)
-    for batch in batches:
-        for field in "segment", "timestamp", "rows":
-            value = getattr(batch, field)
-            if not hasattr(value, "__index__") or value < 0:
-                raise ValueError(f"`read` has returned a batch whose {field} is {value!r}: it must be a whole number")
-    return batches
+    return [
+        Batch(
+            segment=_whole_number("a batch's segment", batch.segment),
+            timestamp=_whole_number("a batch's timestamp", batch.timestamp),
+            rows=_whole_number("a batch's number of rows", batch.rows),
+            data=batch.data,
+        )
+        for batch in found
+    ]
+
+
+def _whole_number(what: str, value: int) -> int:
+    """Converts NumPy's integers, whose sums wrap around."""
+    if not hasattr(value, "__index__") or operator.index(value) < 0:
+        raise ValueError(f"{what} is {value!r}: it must be a whole number")
+    return operator.index(value)

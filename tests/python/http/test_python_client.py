@@ -74,6 +74,8 @@ def test_numpy_numbers_are_sent_as_numbers(alone, three):
 def test_an_array_in_the_place_of_bytes_is_sent_as_its_memory(alone):
     alone.client.call("v1/key-value-store/put", key=memoryview(b"array"), value=np.array([1, 9, 2], "<u2")[::2])
     assert alone.client.call("v1/key-value-store/get", key=b"array")["item"]["value"] == b"\1\0\2\0"
+    with pytest.raises(TypeError, match=r"value is .*an array of numbers"):
+        alone.client.call("v1/key-value-store/put", key=b"array", value=np.array([b"text"], object))
 
 
 @pytest.mark.parametrize("value", [{3}, decimal.Decimal(3), np.complex64(3)])

@@ -1,8 +1,12 @@
 """`Writer` and `QueryNode` follow the protocol, whatever their callbacks and the masters do."""
 
+import asyncio
 import collections
+import sys
 import threading
+import weakref
 
+import numpy as np
 import pytest
 import quorate
 from members import SOON, wait_until
@@ -30,7 +34,10 @@ class Store:
         client = self.relay.client
         self.proxy = cluster.enter_context(quorate.Proxy(self.client, "proxy", lease=60))
         self.writer = cluster.enter_context(quorate.Writer(client, "writer", read=self.read, store=self.store))
-        self.node = cluster.enter_context(quorate.QueryNode(client, "node", load=self.load, memory_bytes=1 << 30))
+        # 0 asks for the masters' default lease.
+        self.node = cluster.enter_context(
+            quorate.QueryNode(client, "node", load=self.load, memory_bytes=1 << 30, lease=0)
+        )
 
     def read(self, ownership, position):
         log = list(self.logs[ownership["channel"]])
@@ -119,6 +126,63 @@ def test_rows_are_served_once_on_their_way_to_a_query_node_and_old_routes_are_re
     wait_until("the writer has forgotten the rows", is_handed_over)
 
 
+def test_routes_are_incomplete_while_a_collection_is_loaded_again(store):
+    segment = store.insert(0, "a")
+    store.seal()
+    wait_until("the segment is loaded", lambda: store.loaded() == {segment})
+    routes = quorate.Routes()
+    routes.apply(store.routes())
+    assert routes.complete
+
+    # The masters' reply until they have listed all segments. That moment is too short to wait for.
+    loading = {**store.routes(), "reset": True, "complete": False, "routes": [], "channels": []}
+    del loading["position"]
+    routes.apply(loading)
+    assert (routes.complete, routes.position) == (False, None)
+
+
+def test_numpy_integers_do_not_wrap_and_segments_may_be_an_iterator(store):
+    demand = {"collection": store.id, "rows": 256}
+    with store.proxy.write() as timestamp:
+        (room,) = store.client.call("v1/segments/assign", demands=[demand])["assignments"][0]["rooms"]
+        segment = np.array(room["segment"])
+        store.logs[0] += [
+            quorate.Batch(segment=segment, timestamp=timestamp, rows=np.uint8(128), data=it) for it in "ab"
+        ]
+    assert store.search() == ["a", "b"]
+
+    routes = store.routes()
+    read = {"timestamp": timestamp, "version": routes["version"], "newest": routes["newest"]}
+    ownership = routes["channels"][0]["status"]["ownership"]
+    assert store.writer.rows(ownership, segments=iter([0, segment]), **read) == ["a", "b"]
+    with pytest.raises(ValueError, match="a segment is '7'"):
+        store.writer.rows(ownership, segments=["7"], **read)
+
+    store.seal()
+    wait_until("the segment is loaded", store.loaded)
+    assert [it["rows"] for it in store.client.call("v1/segments/list")["segments"]] == [256]
+
+
+def test_a_slow_finalizer_holds_up_neither_heartbeats_nor_searches(store):
+    blocked, resume = threading.Event(), threading.Event()
+
+    def load(_):
+        data = np.array(["a"])
+        weakref.finalize(data, lambda: blocked.set() or resume.wait(SOON))
+        return data, 1
+
+    store.before["load"] = load
+    store.insert(0, "a")
+    store.seal()
+    wait_until("the segment is loaded", store.loaded)
+    store.client.call("v2/collections/release", collection="rows")
+    assert blocked.wait(SOON)
+
+    store.wait_for_heartbeats(store.node)
+    assert store.node.segments([]) == []
+    resume.set()
+
+
 def test_a_row_behind_the_tick_is_discarded(store):
     early = store.client.timestamp()
     segment = store.insert(0, "a")
@@ -157,6 +221,10 @@ def fail():
     raise OSError("the disk has failed")
 
 
+def cancel():
+    raise asyncio.CancelledError
+
+
 BAD_BATCH = quorate.Batch(segment=1, timestamp="now", rows=1, data="x")
 
 
@@ -166,6 +234,8 @@ BAD_BATCH = quorate.Batch(segment=1, timestamp="now", rows=1, data="x")
         ("read", fail, "the disk has failed"),
         ("store", fail, "the disk has failed"),
         ("load", fail, "the disk has failed"),
+        ("read", cancel, "CancelledError"),
+        ("load", sys.exit, "SystemExit"),
         ("read", lambda: ([], 7), "the position 7"),
         ("read", lambda: ([BAD_BATCH], b"9"), "timestamp is 'now'"),
         ("store", lambda: "x" * 257, "1 to 256 bytes"),

@@ -163,6 +163,44 @@ fn the_only_copy_outlasts_a_partition_although_a_drain_or_a_failed_update_has_gi
 }
 
 #[test]
+fn a_copy_on_a_drained_executor_serves_until_its_replacement_does_or_the_drain_is_over() {
+    const DRAIN_MS: u64 = DEADLINE_MS / 2;
+
+    for (is_drained_first, is_replaced) in [(true, true), (true, false), (false, true), (false, false)] {
+        let mut world = World::with_identities();
+        let home = world.join_with(1, Vec::new());
+        let mut job = defined("web", 1);
+        job.disconnect.get_or_insert_default().replace_after_ms = 1;
+        assert_eq!(code(&world.client_full(apply_command("web", job)).released), None);
+        world.online("web", 0);
+        world.later(HEALTHY_FOR_MS);
+
+        let other = world.join_with(2, Vec::new());
+        world.expire(home);
+        world.later(1);
+        assert_eq!(world.executors_of("web"), [other.0]);
+
+        let drain = pb::ExecutorDrain::Moving;
+        let mut steps = [
+            Command::DrainExecutor { executor: home, drain, deadline_ms: DRAIN_MS }.into(),
+            AddedCommand::know_executor(home, Incarnation(7), IDENTITY_LEVEL).into(),
+        ];
+        steps.rotate_left(usize::from(!is_drained_first));
+        for step in steps {
+            world.apply_full(None, step);
+        }
+        assert_eq!(world.stops(home), [0; 0], "{is_drained_first}");
+
+        if is_replaced {
+            world.online("web", 0);
+        } else {
+            world.later(DRAIN_MS);
+        }
+        assert_eq!(world.stops(home), [0], "{is_drained_first}, {is_replaced}");
+    }
+}
+
+#[test]
 fn a_task_does_not_abandon_its_volumes_at_the_end_of_a_stall_of_the_masters() {
     const WAIT_MS: u64 = 15_000;
 

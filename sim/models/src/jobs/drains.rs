@@ -3,7 +3,6 @@
 use super::{Job, Jobs, attempt::Attempt};
 use crate::{
     failover::{Drain, Failover},
-    job_file::JobFile,
     judge::{Judge, Promise},
     observation::ProcessEvent,
 };
@@ -20,8 +19,11 @@ impl Drain {
     }
 
     /// A drain moves services at once, and lets batch tasks run until its deadline.
-    pub(super) fn may_evict(self, judge: &Judge<'_>, file: &JobFile) -> bool {
-        self.mode != ExecutorDrain::Closed && (file.is_service || self.may_be_over(judge))
+    /// A holdover has been moved already, and only waits for its replacement.
+    pub(super) fn may_evict(self, judge: &Judge<'_>, attempt: &Attempt) -> bool {
+        let is_waiting = attempt.holdover_since.is_some() && self.mode == ExecutorDrain::Moving;
+        let is_moved = attempt.file.is_service && (attempt.file.is_system || !is_waiting);
+        self.mode != ExecutorDrain::Closed && (is_moved || self.may_be_over(judge))
     }
 }
 

@@ -43,7 +43,7 @@ impl Jobs {
                 || attempt.version != job.status.version
                 || id.epoch.0 <= job.restart_allowed.0
                 || (project.is_preemptible && preemptors.iter().any(outranks))
-                || registration.and_then(|it| it.drain).is_some_and(|it| it.may_evict(judge, &attempt.file));
+                || registration.and_then(|it| it.drain).is_some_and(|it| it.may_evict(judge, attempt));
         }
     }
 
@@ -140,7 +140,7 @@ pub(super) fn check_signal(
         // A task that a disconnected executor has restarted must be healthy when the executor reconnects.
         || (attempt.was_relaunched && (process.ready_at.is_none() || process.adopted_at.is_some()))
         || attempt.may_have_timed_out(judge)
-        || drain.is_some_and(|drain| drain.may_evict(judge, &attempt.file));
+        || drain.is_some_and(|drain| drain.may_evict(judge, attempt));
     let promise = if attempt.was_lost && attempt.file.outlives_lease {
         Promise::ServesOn
     } else {

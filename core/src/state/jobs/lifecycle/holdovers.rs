@@ -108,6 +108,7 @@ pub(crate) fn stop_useless(txn: &mut Txn<'_>) {
     for changed in txn.touched() {
         match changed {
             RecordId::Executor(id) => affected.extend(table.on(*id).map(|(key, _)| (key.clone(), *id))),
+            RecordId::Holdover(id) if table.get(&id.0, id.1).is_some() => _ = affected.insert(id.clone()),
             RecordId::Job(job) | RecordId::Task(TaskKey { job, .. }) => _ = jobs.insert(job),
             // Placement may have tried a waiting task without success.
             RecordId::Placement => affected.extend(table.deadlines.iter().map(|(_, id)| id.clone())),
@@ -116,10 +117,19 @@ pub(crate) fn stop_useless(txn: &mut Txn<'_>) {
     }
     affected.extend(jobs.into_iter().flat_map(|job| table.of_job(job)).cloned());
 
-    affected.retain(|id| !is_useful(txn, id));
     for id in affected {
-        txn.edit(&id, |holdover: &mut v2::Holdover| holdover.until_ms = 0);
+        let limit_ms = if is_useful(txn, &id) { drain_deadline_ms(txn.tables(), id.1) } else { Some(0) };
+        if let Some(limit_ms) = limit_ms {
+            txn.edit(&id, |holdover: &mut v2::Holdover| holdover.until_ms = holdover.until_ms.min(limit_ms));
+        }
     }
+}
+
+/// When a connected executor has to be empty. The drain of an absent one may be lifted before it hears of that.
+fn drain_deadline_ms(tables: &Tables, id: ExecutorId) -> Option<u64> {
+    let executor =
+        tables.fleet.get(id).filter(|it| is_emptied(it) && !tables.fleet.absences.contains_key(&id));
+    executor.map(|it| it.drain_deadline_ms)
 }
 
 fn is_useful(txn: &Txn<'_>, (key, executor): &HoldoverId) -> bool {
@@ -134,7 +144,7 @@ fn is_useful(txn: &Txn<'_>, (key, executor): &HoldoverId) -> bool {
     let is_wanted_there = tables
         .fleet
         .get(*executor)
-        .is_some_and(|it| !it.removing && (!is_emptied(it) || (is_absent && drain_allows(txn, it))));
+        .is_some_and(|it| !it.removing && (!is_emptied(it) || drain_allows(txn, it)));
     if holdover.until_ms <= txn.time.0 || !is_wanted_there {
         return false;
     }

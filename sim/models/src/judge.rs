@@ -4,7 +4,7 @@ pub(crate) use crate::promise::Promise;
 
 use crate::{calm::Calm, known::KnownFault, observation::Settings};
 use core::time::Duration;
-use quorate_core::types::Time;
+use quorate_core::{limits::HEARTBEATS_INFLIGHT, types::Time};
 
 /// Masters and executors round their times to milliseconds.
 const ROUNDING: Duration = Duration::from_millis(2);
@@ -50,7 +50,15 @@ impl Judge<'_> {
         (since, allowed): (Time, Duration),
         message: impl Fn() -> String,
     ) {
+        let calm = if calm == Time::FAR { calm } else { calm + self.heartbeat_backlog() };
         self.check_wait(promise, since.max(calm), self.longest(allowed) + self.reaction_time(), message);
+    }
+
+    /// How long an executor may stay silent after a fault. It leaves only a few heartbeats unanswered, each for a quarter
+    /// of its lease, which matters only if its heartbeats are far more frequent than the defaults make them.
+    fn heartbeat_backlog(&self) -> Duration {
+        let filled_in = self.settings.executor_heartbeat * (HEARTBEATS_INFLIGHT / 2) as u32;
+        (self.settings.lease / 4).saturating_sub(filled_in)
     }
 
     /// Like [`check_deadline`](Self::check_deadline), for a decision for which the masters need no executor.

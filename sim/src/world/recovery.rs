@@ -182,6 +182,8 @@ impl World {
         let index = start.heir.at.index;
         if let Some(oracles) = &mut self.oracles {
             let mut reference = Reference::of(&log);
+            // Such a request may still be on its way.
+            reference.reused_ids = core::mem::take(&mut oracles.reference.reused_ids);
             // Compared through hashes, which cover the whole state. The new state has changed since, so its conversion is repeated here.
             let held = reference.state.clone().inherited(&RestoreParams {
                 revisions: 0,

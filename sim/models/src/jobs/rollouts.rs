@@ -167,8 +167,10 @@ impl Jobs {
         let homes = self.listed_attempts(id).filter(|_| !file.volumes.is_empty());
         let homes = homes.filter_map(|(_, attempt)| fleet.registration(attempt.executor));
         let opened = homes.map(|it| if it.drain.is_some() { judge.now } else { it.drain_changed_at });
-        let (masters, machines) =
-            (judge.calm.of_masters(), opened.fold(judge.calm.of_all_machines(), Time::max));
+        // The tasks of an executor that has died stay listed until its lease ends, even if its machine is back.
+        let connected = self.listed_attempts(id).map(|(_, attempt)| fleet.calm_of(judge, attempt.executor));
+        let machines = opened.chain(connected).fold(judge.calm.of_all_machines(), Time::max);
+        let masters = judge.calm.of_masters();
         let exit_time = judge.settings.kill + judge.reaction_time();
         let mut expect = |calm, allowed, what: &str| {
             judge.check_deadline(Promise::RolloutPrompt, calm, (since, allowed), || {

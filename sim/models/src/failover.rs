@@ -34,7 +34,7 @@ pub(crate) struct Registration {
     /// When a drain was last ordered or lifted.
     pub(crate) drain_changed_at: Time,
     is_set_aside: bool,
-    registered_at: Time,
+    pub(crate) registered_at: Time,
     /// When the last heartbeat was sent that may have arrived, and the last one that was acknowledged.
     heartbeat_sent: Time,
     pub(crate) renewal_sent: Time,

@@ -42,7 +42,7 @@ pub(crate) struct Commit<'a> {
     pub(crate) applied: Option<(JobId, v2::JobDefinition)>,
     /// Local resources are listed too while their executor is away.
     pub(crate) resources: Vec<(Index, Option<pb::Resource>)>,
-    pub(crate) volumes: Vec<(&'a VolumeId, Option<v2::VolumeState>)>,
+    pub(crate) volumes: Vec<(&'a VolumeId, Option<VolumeStatus>)>,
     pub(crate) catalog: Vec<CatalogChange>,
 }
 
@@ -147,6 +147,13 @@ pub(crate) struct TaskStatus {
     pub(crate) outlives_lease: bool,
 }
 
+#[derive(Clone, Copy)]
+pub(crate) struct VolumeStatus {
+    pub(crate) state: v2::VolumeState,
+    /// An executor must not create the volume again, empty.
+    pub(crate) has_data: bool,
+}
+
 pub(crate) struct ParticipantStatus {
     pub(crate) host: String,
     pub(crate) lease: Duration,
@@ -216,7 +223,7 @@ impl<'a> Commit<'a> {
                         .push((*serial, get(state, &RecordId::Resource(*serial)).or_else(stranded)));
                 }
                 RecordId::Volume(id) => {
-                    commit.volumes.push((id, get(state, key).map(|it: v2::Volume| it.state())));
+                    commit.volumes.push((id, get(state, key).as_ref().map(VolumeStatus::of)));
                 }
                 _ => commit.catalog.extend(CatalogChange::of(state, key)),
             }
@@ -371,6 +378,12 @@ impl TaskStatus {
             failures_total: task.failures_total,
             outlives_lease: state.job_tail(&key.job, task.version).is_some_and(|it| it.disconnect.is_some()),
         })
+    }
+}
+
+impl VolumeStatus {
+    fn of(volume: &v2::Volume) -> Self {
+        Self { state: volume.state(), has_data: volume.has_data }
     }
 }
 

@@ -139,6 +139,8 @@ pub struct Executor {
     pub woke: bool,
     /// The attempts that this run of its agent has started, and has yet to forget.
     pub unforgotten: BTreeSet<AttemptId>,
+    /// The survivors that a restarted agent has been told of, and whose guards it has not taken over yet.
+    pub(crate) unadopted: BTreeSet<AttemptId>,
     /// Its id from the last registration.
     pub id: Option<ExecutorId>,
     /// The true time at which each unanswered heartbeat was sent.
@@ -189,6 +191,7 @@ impl Executor {
             registers: BTreeMap::new(),
             woke: false,
             unforgotten: BTreeSet::new(),
+            unadopted: BTreeSet::new(),
             id: None,
             heartbeats_sent: BTreeMap::new(),
             graces: BTreeMap::new(),

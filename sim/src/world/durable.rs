@@ -41,7 +41,8 @@ impl World {
         let Some(directory) = &executor.directory else { return };
 
         let survivors = Vec::from_iter(serials.iter().map(|serial| executor.survivors[serial].clone()));
-        executor.unforgotten.extend(survivors.iter().map(|survivor| survivor.attempt.clone()));
+        executor.unadopted = survivors.iter().map(|survivor| survivor.attempt.clone()).collect();
+        executor.unforgotten.extend(executor.unadopted.iter().cloned());
         agent.recover(executor.clock.now(self.time), directory.inventory(survivors));
 
         for serial in serials {

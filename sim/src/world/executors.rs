@@ -200,6 +200,12 @@ impl World {
         match output {
             ExecutorOutput::Released(output) => self.agent_output(at, output),
             ExecutorOutput::Request { key, request, timeout, .. } => {
+                let left = &self.executors[at].unadopted;
+                self.ledger.check_at_stake(Invariant::RunsOn, !left.is_empty(), left.is_empty(), || {
+                    format!(
+                        "machine {at} talks to the masters, and has not taken over the guards of {left:?}"
+                    )
+                });
                 self.agent_asks(at, (key, timeout), Box::new(v1_form::of_request(&request)), Some(&request));
             }
             ExecutorOutput::Start { attempt, specification, tail, deadline, .. } => {
@@ -209,6 +215,7 @@ impl World {
                 return Some(self.fetch_image(at, attempt, order, &container.image));
             }
             ExecutorOutput::Adopt { attempt, deadline, .. } => {
+                self.executors[at].unadopted.remove(&attempt);
                 if deadline != Time::FAR {
                     self.ledger.check(Invariant::RunsOn, !self.unleased.contains(&attempt), || {
                         format!("{attempt} needs no lease, and its guard gets a deadline")

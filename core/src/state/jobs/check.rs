@@ -6,6 +6,7 @@ use super::{
     tables::Tables,
 };
 use crate::{
+    level::IDENTITY_LEVEL,
     state::{RecordId, shared::View},
     types::{ExecutorId, JobId, LeaseId, TaskKey},
 };
@@ -19,7 +20,7 @@ pub(crate) fn record(tables: &Tables, view: &View<'_>, key: &RecordId) -> Result
         RecordId::Holdover((_, id)) => check_executor(tables, view, *id),
         RecordId::Job(id) => check_job(tables, id),
         RecordId::Lease(id) => check_lease(tables, view, *id),
-        RecordId::Task(key) => check_task(tables, key),
+        RecordId::Task(key) | RecordId::Readiness(key) => check_task(tables, key),
         RecordId::Reservation(key) => check_reservation(tables, view, key),
         RecordId::Ports(key) | RecordId::Published(key) => check_ports(tables, key),
         RecordId::Restart(id) | RecordId::Deadline(id) => check_job(tables, id),
@@ -37,6 +38,13 @@ pub(crate) fn all(tables: &Tables, view: &View<'_>) -> Result<(), String> {
         if counted != stored {
             return Err(format!("{counted} records are counted in {kind}: there are {stored}"));
         }
+    }
+
+    let has_identities = !tables.fleet.identities.is_empty()
+        || !tables.holdovers.all.is_empty()
+        || !tables.resources.stranded.is_empty();
+    if has_identities && view.level < IDENTITY_LEVEL {
+        return Err(format!("feature level {} has records of executors' identities", view.level));
     }
 
     if let Some(executor) = tables.scheduler.hosts.levels.keys().find(|id| tables.fleet.get(**id).is_none()) {
@@ -138,6 +146,12 @@ fn check_job(tables: &Tables, id: &JobId) -> Result<(), String> {
 /// Checks a task against the indexes, its executor and its job.
 fn check_task(tables: &Tables, key: &TaskKey) -> Result<(), String> {
     check_ports(tables, key)?;
+    if tables.readiness.get(key.job.as_str(), key.number).is_some()
+        && tables.jobs.task(key).is_none_or(|task| tables.readiness.of(task).is_none())
+    {
+        return Err(format!("task {key} has the readiness of an attempt that has ended"));
+    }
+
     let Some(task) = tables.jobs.task(key) else { return Ok(()) };
     let Some(job) = tables.jobs.job(&key.job) else {
         return Err(format!("task {key}: its job is not there"));

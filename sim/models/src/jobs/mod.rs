@@ -282,6 +282,7 @@ impl Jobs {
         }
         for (key, status) in commit.tasks {
             self.set_task(judge, fleet, key, status, (earlier.get(&key.job), commit.level));
+            self.check_volumes_attached(judge, fleet, key);
         }
         if let Some((id, definition)) = commit.applied {
             self.check_version(judge, &id, earlier.get(&id), definition);

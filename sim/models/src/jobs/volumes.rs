@@ -4,14 +4,15 @@ use super::{Jobs, attempt::Attempt};
 use crate::{
     failover::Failover,
     judge::{Judge, Promise},
-    status::{Accepted, Commit, VolumeId},
+    status::{Accepted, Commit, VolumeId, VolumeStatus},
 };
+use core::time::Duration;
 use quorate_core::types::{AttemptId, JobId, TaskKey, Time};
 use quorate_proto::{
     v1::{ExecutorDrain, TaskState},
     v2::{self, VolumeState},
 };
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// The task, the machine and the name of a directory with data.
 type Data = (TaskKey, u8, String);
@@ -19,9 +20,9 @@ type Data = (TaskKey, u8, String);
 #[derive(Clone, Default)]
 pub(super) struct Volumes {
     /// The volumes that the masters list, and since when they have had their state.
-    listed: BTreeMap<VolumeId, (VolumeState, Time)>,
-    /// The data that really exists.
-    data: BTreeSet<Data>,
+    listed: BTreeMap<VolumeId, (VolumeStatus, Time)>,
+    /// The data that really exists, with the time of its last use or of the last request to forget it.
+    data: BTreeMap<Data, Time>,
     /// The data that a user wants deleted, with the time of the request. `None`: the executor has tried.
     doomed: BTreeMap<Data, Option<Time>>,
     /// The machine to which each task must return.
@@ -71,7 +72,7 @@ impl Jobs {
             if attempt.is_listed {
                 self.volumes.doomed.remove(&data);
             }
-            self.volumes.data.insert(data);
+            self.volumes.data.insert(data, judge.now);
         }
 
         if attempt.is_listed && !attempt.file.volumes.is_empty() && !attempt.file.is_system {
@@ -115,23 +116,25 @@ impl Jobs {
             for machine in fleet.machines_with(request.directory) {
                 let due = (!request.forget).then_some(judge.now);
                 let data = (task.clone(), machine, volume.name.clone());
+                self.volumes.data.entry(data.clone()).and_modify(|since| *since = judge.now);
                 if due.is_some() || self.volumes.doomed.contains_key(&data) {
                     self.volumes.doomed.insert(data, due);
                 }
             }
         }
 
-        for (id @ (task, directory, name), state) in &commit.volumes {
+        for (id @ (task, directory, name), status) in &commit.volumes {
+            let state = &status.map(|it| it.state);
             let old = self.volumes.listed.remove(*id);
-            let before = old.map(|(state, _)| state);
+            let before = old.map(|(status, _)| status.state);
             let since = old.filter(|_| before == *state).map_or(judge.now, |(_, since)| since);
-            self.volumes.listed.extend(state.map(|state| ((*id).clone(), (state, since))));
+            self.volumes.listed.extend(status.map(|status| ((*id).clone(), (status, since))));
             let mut machines = fleet.machines_with(*directory);
 
             let has_cause = match (before, state) {
                 (Some(_), None) => {
                     let is_gone =
-                        machines.any(|it| !self.volumes.data.contains(&(task.clone(), it, name.clone())));
+                        machines.any(|it| !self.volumes.data.contains_key(&(task.clone(), it, name.clone())));
                     request.is_some_and(|it| it.forget) || (before == Some(VolumeState::Deleting) && is_gone)
                 }
                 (Some(VolumeState::Attached), Some(VolumeState::Abandoned)) => {
@@ -175,7 +178,47 @@ impl Jobs {
         fleet.is_clone(machine) || limits.any(|limit| is_drained || has_waited(limit))
     }
 
+    fn listing(&self, fleet: &Failover, (task, machine, name): &Data) -> Option<VolumeStatus> {
+        let of_task = self.volumes.listed.range((task.clone(), 0, String::new())..);
+        let mut of_task = of_task.take_while(|((it, ..), _)| it == task);
+        let is_there = |directory| fleet.machines_with(directory).any(|it| it == *machine);
+        of_task
+            .find(|((_, directory, it), _)| it == name && is_there(*directory))
+            .map(|(_, (status, _))| *status)
+    }
+
+    /// The volumes of a task that has an executor are attached there. Once it is online, they count as having data.
+    pub(super) fn check_volumes_attached(&self, judge: &mut Judge<'_>, fleet: &Failover, key: &TaskKey) {
+        let Some(task) = self.jobs.get(&key.job).and_then(|job| job.tasks.get(&key.number)) else { return };
+        let id = AttemptId { task: key.clone(), epoch: task.status.epoch };
+        let machine = fleet.registration(task.status.executor).and_then(|it| it.machine);
+        let Some((attempt, machine)) = self.attempts.get(&id).zip(machine) else { return };
+
+        for data in attempt.volumes(&id, machine).filter(|_| !fleet.is_clone(machine)) {
+            let is_online = task.status.state == TaskState::Online;
+            let is_right = self
+                .listing(fleet, &data)
+                .is_some_and(|it| it.state == VolumeState::Attached && (it.has_data || !is_online));
+            judge.check(Promise::VolumeKept, is_right, || {
+                format!("{id} is on machine {machine}, where its volume {} is not listed as its data", data.2)
+            });
+        }
+    }
+
     pub(super) fn check_volume_deadlines(&self, judge: &mut Judge<'_>, fleet: &Failover) {
+        for (data @ (task, machine, name), since) in &self.volumes.data {
+            let executor = fleet.leased(judge, *machine).filter(|_| self.listing(fleet, data).is_none());
+            // An executor reports its volumes when it registers.
+            let has_reported =
+                |it: &_| fleet.registration(*it).is_some_and(|it| it.has_joined && it.registered_at > *since);
+            if let Some(executor) = executor.filter(has_reported).filter(|_| !fleet.is_clone(*machine)) {
+                let due = (*since, Duration::ZERO);
+                judge.check_deadline(Promise::VolumeKept, fleet.calm_of(judge, executor), due, || {
+                    format!("machine {machine} has returned with volume {task}/{name}, which is not listed")
+                });
+            }
+        }
+
         for ((task, machine, name), since) in &self.volumes.doomed {
             let executor = fleet.leased(judge, *machine).filter(|_| !fleet.is_clone(*machine));
             let Some((executor, since)) = executor.zip(*since) else { continue };
@@ -192,7 +235,7 @@ impl Jobs {
         }
 
         for ((key, _, name), (_, since)) in
-            self.volumes.listed.iter().filter(|(_, (state, _))| *state == VolumeState::Attached)
+            self.volumes.listed.iter().filter(|(_, (status, _))| status.state == VolumeState::Attached)
         {
             let Some(job) = self.jobs.get(&key.job) else { continue };
             let Some(limit) = job.status.file.abandon_volumes_after else { continue };

@@ -75,6 +75,8 @@ pub struct LeaderState {
     pub(crate) measurements: BTreeMap<LeaseId, v2::Measurement>,
     /// For the lease of an executor that is cut off: the applied index when this leader first heard from it again.
     heard_again: BTreeMap<LeaseId, Index>,
+    /// For the lease of an executor that says that it is cut off: since when this leader has answered it in vain.
+    deaf_since: BTreeMap<LeaseId, Time>,
 }
 
 /// The former name of [`LeaderState`].
@@ -105,6 +107,7 @@ impl LeaderState {
             worker_progress: BTreeMap::new(),
             measurements: BTreeMap::new(),
             heard_again: BTreeMap::new(),
+            deaf_since: BTreeMap::new(),
         }
     }
 
@@ -155,6 +158,7 @@ impl LeaderState {
             .chain(self.worker_progress.keys())
             .chain(self.measurements.keys())
             .chain(self.heard_again.keys())
+            .chain(self.deaf_since.keys())
             .find(|id| state.lease(**id).is_none())
         {
             Some(id) => Err(format!("reports are kept for lease {id}, which has ended")),
@@ -209,6 +213,7 @@ impl LeaderState {
                         {
                             self.leases.forget(*id);
                             self.heard_again.remove(id);
+                            self.deaf_since.remove(id);
                         }
                         self.leases.grant(now, lease);
                     }
@@ -218,6 +223,7 @@ impl LeaderState {
                         self.worker_progress.remove(id);
                         self.measurements.remove(id);
                         self.heard_again.remove(id);
+                        self.deaf_since.remove(id);
                     }
                 },
                 RecordId::KeyLease(id) => self.early_renewals.lease_changed(state, *id),
@@ -421,6 +427,27 @@ impl LeaderState {
         (!reports.is_empty()).then_some((kind, LogCommand::ReportAttempts { executor, incarnation, reports }))
     }
 
+    /// Whether the lease of an executor is left to end, because no answer has reached it for as long as a lease lasts. It
+    /// keeps sending heartbeats for its tasks with `disconnect`, and would otherwise hold tasks that it never hears of.
+    pub(crate) fn lets_lease_end(
+        &mut self,
+        state: &State,
+        executor: &pb::Executor,
+        report: &v2::ExecutorReport,
+        now: Time,
+    ) -> bool {
+        let id = LeaseId(executor.lease);
+        let Some(lease) =
+            state.lease(id).filter(|_| report.is_cut_off && state.write_level() >= IDENTITY_LEVEL)
+        else {
+            self.deaf_since.remove(&id);
+            return false;
+        };
+
+        let since = *self.deaf_since.entry(id).or_insert(now);
+        now.since(since) > Duration::from_millis(lease.ttl_ms)
+    }
+
     /// Whether a heartbeat must not end the absence of its executor, because the log may still lack some of the executor's
     /// results. Their tasks would be placed again at once.
     pub(crate) fn defers_return(
@@ -434,9 +461,9 @@ impl LeaderState {
             return false;
         }
 
-        // A delayed heartbeat may have been sent before the last attempts ended.
+        // A delayed heartbeat may have been sent before the last attempts ended, and its sender may hear no answers.
         let heard_again = self.heard_again.entry(LeaseId(executor.lease)).or_insert(state.index());
-        let may_be_delayed = !report.is_cut_off && report.seen_index < heard_again.0;
+        let may_be_delayed = report.seen_index < heard_again.0;
         may_be_delayed || (!self.can_propose(Purpose::Report(id)) && !state.news(id, attempts).is_empty())
     }
 

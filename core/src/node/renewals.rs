@@ -43,6 +43,15 @@ impl Node {
             return Err(refusal(pb::RefusalCode::Stale, message));
         }
 
+        let report = extension.and_then(|extension| extension.report.as_deref());
+        if !executor.removing
+            && report.is_some_and(|it| lead.lets_lease_end(&self.state, executor, it, heard))
+        {
+            return Err(self.unavailable(
+                "the masters' answers have not reached the executor: its lease is left to end",
+            ));
+        }
+
         if executor.removing || !lead.renew(LeaseId(executor.lease), heard) {
             // The entry that ends its lease may keep it, and a refusal as stale would kill all its tasks.
             if !executor.removing && self.state.may_outlive_lease(id) {
@@ -65,7 +74,6 @@ impl Node {
         let ttl_ms = self.state.lease(LeaseId(executor.lease)).map_or(0, |lease| lease.ttl_ms);
         // A service keeps room on a new executor until it is known whether that reads the options of its job.
         let known = level.or(self.state.awaits_level(id).then_some(V2_LEVEL - 1));
-        let report = extension.and_then(|extension| extension.report.as_deref());
         let is_deferred =
             report.is_some_and(|it| lead.defers_return(&self.state, executor, (it, &request.reports)));
         let known = known.filter(|_| !is_deferred);

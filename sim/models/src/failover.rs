@@ -304,7 +304,10 @@ impl Failover {
 
         for machine in 0..judge.settings.machines.len() as u8 {
             let held = self.leases.get(&machine);
-            if held.is_some_and(|it| it.was_removed) {
+            // The masters keep a removed executor out by the id of its data directory.
+            let clones = 0..judge.settings.cloned_machines;
+            let shares_removal = clones.contains(&machine) && clones.clone().any(|it| self.was_removed(it));
+            if shares_removal || self.was_removed(machine) {
                 continue;
             }
 

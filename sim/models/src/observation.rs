@@ -20,6 +20,8 @@ pub struct Settings {
     pub election_timeout: Duration,
     /// The name of the executor on each machine. A machine's number is its position in this list.
     pub machines: Vec<String>,
+    /// So many of the first machines start with copies of one data directory.
+    pub cloned_machines: u8,
     /// The time between an executor's heartbeats.
     pub executor_heartbeat: Duration,
     /// The duration of an executor's lease.

@@ -7,10 +7,10 @@ use quorate_core::{
     Input, Node,
     command::LogCommand,
     contract::{Flow, Timing},
-    level::OPERATED_LEVEL,
+    level::{IDENTITY_LEVEL, OPERATED_LEVEL},
     point::FaultPoint,
     raft::{Raft, Role},
-    state::State,
+    state::{State, StopCause},
     types::{ExecutorId, Index, JobId, TaskKey, Term, Time},
 };
 use quorate_proto::v1::{
@@ -175,7 +175,7 @@ fn due(node: &Node, leadership: &mut Leadership, now: Time, wall_ms: u64) -> Vec
         if !state.is_cut_off(id) {
             leadership.cut_off.remove(&id);
         } else if leadership.cut_off.insert(id)
-            || state.held(id).any(|key| state.task_facts(key).stop.is_none())
+            || state.held(id).any(|key| may_run_on(state, key))
             || state.holdovers(id).any(|(_, holdover)| holdover.until_ms != 0)
         {
             leadership.heard.insert(id, now);
@@ -208,6 +208,14 @@ fn due(node: &Node, leadership: &mut Leadership, now: Time, wall_ms: u64) -> Vec
         duties.push(Duty::LeaveJoint);
     }
     duties
+}
+
+/// An attempt that a rollout has stopped may still become a holdover.
+fn may_run_on(state: &State, key: &TaskKey) -> bool {
+    state.task_facts(key).stop.is_none_or(|cause| {
+        state.feature_level() >= IDENTITY_LEVEL
+            && matches!(cause, StopCause::Replaced(_) | StopCause::Restart)
+    })
 }
 
 /// The first task that may run at this time on an executor that has room for it.

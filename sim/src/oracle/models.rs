@@ -33,6 +33,8 @@ pub(crate) struct Executors {
     pub(crate) sees_requests: bool,
     /// Whether the level's guards can outlive their executor.
     pub(crate) keeps_survivors: bool,
+    /// So many of the first machines start with copies of one data directory.
+    pub(crate) cloned: u8,
 }
 
 macro_rules! record_as_invariants {
@@ -123,6 +125,7 @@ fn settings(plan: &Plan, executors: Executors) -> Settings {
     settings.master_heartbeat = timing.heartbeat;
     settings.election_timeout = timing.election_max;
     settings.machines = (0..plan.executors.clocks.len()).map(executors.name).collect();
+    settings.cloned_machines = executors.cloned;
     settings.executor_heartbeat = Duration::from_millis(plan.executors.heartbeat_ms);
     (settings.lease, settings.grace, settings.kill) = (lease.ttl, lease.grace, lease.kill);
     settings.preparation = Duration::from_millis(executors.preparation_ms);

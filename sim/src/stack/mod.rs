@@ -354,7 +354,8 @@ impl Simulation {
             actions,
             has_value_files,
         };
-        world.commits.reference.start_models(&world.plan, &world.actions, executors::FOR_MODELS);
+        let machines = executors::for_models(world.settings.cloned_executors);
+        world.commits.reference.start_models(&world.plan, &world.actions, machines);
         Self { start: Instant::now(), world: Arc::new(Mutex::new(world)) }
     }
 

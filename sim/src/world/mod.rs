@@ -209,6 +209,7 @@ impl World {
                     preparation_ms: 0,
                     sees_requests: true,
                     keeps_survivors: true,
+                    cloned: settings.cloned_executors,
                 },
             );
         }

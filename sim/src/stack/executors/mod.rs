@@ -42,8 +42,15 @@ const RESOURCES: &str = "job-resources";
 /// One preparation of a task in sixteen is slow, and takes up to this long.
 const SLOW_PREPARATION_MS: u64 = 600;
 
-pub(super) const FOR_MODELS: Executors =
-    Executors { name, preparation_ms: SLOW_PREPARATION_MS, sees_requests: false, keeps_survivors: false };
+pub(super) const fn for_models(cloned: u8) -> Executors {
+    Executors {
+        name,
+        preparation_ms: SLOW_PREPARATION_MS,
+        sees_requests: false,
+        keeps_survivors: false,
+        cloned,
+    }
+}
 
 /// The state of a machine.
 pub(super) struct Machine {

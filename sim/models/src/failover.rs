@@ -159,6 +159,10 @@ impl Failover {
                 let has_rival =
                     self.registrations.range(executor.next()..).any(|(_, it)| it.machine == Some(machine));
                 let since = judge.calm.of_machine(machine).max(lease.regained_at).max(lease.rival_ended_at);
+                let since = match judge.calm.undisturbed_machine(machine) {
+                    Time(0) | Time::FAR => since,
+                    healed => since.max(healed + judge.heartbeat_backlog()),
+                };
                 if has_rival { Time::FAR } else { since }
             }
             _ => Time::FAR,

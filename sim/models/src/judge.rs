@@ -50,13 +50,12 @@ impl Judge<'_> {
         (since, allowed): (Time, Duration),
         message: impl Fn() -> String,
     ) {
-        let calm = if calm == Time::FAR { calm } else { calm + self.heartbeat_backlog() };
         self.check_wait(promise, since.max(calm), self.longest(allowed) + self.reaction_time(), message);
     }
 
     /// How long an executor may stay silent after a fault. It leaves only a few heartbeats unanswered, each for a quarter
     /// of its lease, which matters only if its heartbeats are far more frequent than the defaults make them.
-    fn heartbeat_backlog(&self) -> Duration {
+    pub(crate) fn heartbeat_backlog(&self) -> Duration {
         let filled_in = self.settings.executor_heartbeat * (HEARTBEATS_INFLIGHT / 2) as u32;
         (self.settings.lease / 4).saturating_sub(filled_in)
     }

@@ -180,14 +180,14 @@ fn a_copy_on_a_drained_executor_serves_until_its_replacement_does_or_the_drain_i
         world.later(1);
         assert_eq!(world.executors_of("web"), [other.0]);
 
-        let drain = pb::ExecutorDrain::Moving;
-        let mut steps = [
-            Command::DrainExecutor { executor: home, drain, deadline_ms: DRAIN_MS }.into(),
-            AddedCommand::know_executor(home, Incarnation(7), IDENTITY_LEVEL).into(),
-        ];
-        steps.rotate_left(usize::from(!is_drained_first));
-        for step in steps {
-            world.apply_full(None, step);
+        for is_drain in [is_drained_first, !is_drained_first] {
+            if is_drain {
+                let drain = pb::ExecutorDrain::Moving;
+                world.client(Command::DrainExecutor { executor: home, drain, deadline_ms: DRAIN_MS });
+            } else {
+                let back = AddedCommand::know_executor(home, Incarnation(7), IDENTITY_LEVEL);
+                world.apply_full(None, back.into());
+            }
         }
         assert_eq!(world.stops(home), [0; 0], "{is_drained_first}");
 

@@ -89,9 +89,11 @@ impl Agent {
         mark::reach_if(superseded, CodePath::SetSuperseded);
         mark::reach_when(|| !superseded && self.no_room(&specification).is_some(), CodePath::SetNoRoom);
         mark::reach_if(self.is_leaving(), CodePath::SetWhileLeaving);
-        // Otherwise the task would wait for the slowest of those that are stopping here.
-        if self.is_leaving() && self.takes_tails && self.attempts.any_live() && !self.attempts.is_full() {
-            return self.attempts.give_back(&id, index, "its executor is shutting down");
+        // Otherwise the task would wait for the slowest of those that are stopping here, and count as interrupted.
+        let gives_back = self.attempts.any_live() || self.identity.is_some();
+        if self.is_leaving() && self.takes_tails && gives_back && !self.attempts.is_full() {
+            self.attempts.give_back(&id, index, "its executor is shutting down");
+            return self.note_news(self.identity.is_some());
         }
 
         // An attempt that does not fit waits for a later set: each set names the attempt until it is reported.

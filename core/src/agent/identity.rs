@@ -171,6 +171,9 @@ impl Agent {
         identity.is_known = true;
         serving.changed |= orders.rival > identity.rival;
         identity.rival = orders.rival;
+        if let Some(shutdown) = &mut self.shutdown {
+            shutdown.is_open &= !orders.is_closed;
+        }
 
         if orders.directory != 0 && orders.directory != self.config.directory {
             self.config.directory = orders.directory;

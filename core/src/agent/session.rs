@@ -298,7 +298,9 @@ impl Agent {
         let Stage::Serving(serving) = &mut self.stage else { return };
         let whole = Duration::from_millis(limits::AGENT_LEAVE_MS);
         let report_by = *serving.report_by.get_or_insert(now + whole / 2);
-        if self.attempts.any_ended() && now < report_by {
+        let is_open = self.shutdown.is_some_and(|shutdown| shutdown.is_open);
+        serving.changed |= is_open;
+        if (is_open || self.attempts.any_ended()) && now < report_by {
             return self.heartbeat(now);
         }
         // The executor's next process brings the attempts and the results that are left. If this one deregistered, their

@@ -12,6 +12,8 @@ pub(super) struct Shutdown {
     pub(super) is_restart: bool,
     /// Until when the attempts of start-first services wait for the masters to replace them. `None`: not any more.
     drains_until: Option<Time>,
+    /// The masters may still place tasks here. If the agent left now, they could not tell whether those had started.
+    pub(super) is_open: bool,
 }
 
 impl Agent {
@@ -26,6 +28,7 @@ impl Agent {
         self.shutdown = Some(Shutdown {
             is_restart: is_restart && identity.is_some(),
             drains_until: drains.then(|| now + Duration::from_millis(SHUTDOWN_DRAIN_MS)),
+            is_open: drains,
         });
         self.stop_for_shutdown(now);
         self.note_news(true);

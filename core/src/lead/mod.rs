@@ -27,7 +27,7 @@ use crate::{
     mark::{self, CodePath},
     state::{RecordId, State, Timers},
     trace::ClusterEvent,
-    types::{CallKey, ClusterTime, ExecutorId, Incarnation, Index, LeaseId, Term, Time},
+    types::{AttemptId, CallKey, ClusterTime, ExecutorId, Incarnation, Index, LeaseId, Term, Time},
 };
 use clock::ClusterClock;
 use core::time::Duration;
@@ -75,8 +75,9 @@ pub struct LeaderState {
     pub(crate) measurements: BTreeMap<LeaseId, v2::Measurement>,
     /// For the lease of an executor that is cut off: the applied index when this leader first heard from it again.
     heard_again: BTreeMap<LeaseId, Index>,
-    /// For the lease of an executor that says that it is cut off: since when this leader has answered it in vain.
-    deaf_since: BTreeMap<LeaseId, Time>,
+    /// For the lease of an executor that seems to be cut off: since when this leader has answered it in vain, and the
+    /// order that shows this, if the executor does not say so itself.
+    deaf_since: BTreeMap<LeaseId, (Time, Option<AttemptId>)>,
 }
 
 /// The former name of [`LeaderState`].
@@ -433,18 +434,20 @@ impl LeaderState {
         &mut self,
         state: &State,
         executor: &pb::Executor,
-        report: &v2::ExecutorReport,
+        (report, attempts): (Option<&v2::ExecutorReport>, &[pb::AttemptReport]),
         now: Time,
     ) -> bool {
         let id = LeaseId(executor.lease);
-        let Some(lease) =
-            state.lease(id).filter(|_| report.is_cut_off && state.write_level() >= IDENTITY_LEVEL)
-        else {
+        // An executor without a durable identity does not say that it is cut off.
+        let order = report.map_or_else(|| state.unheard_order(ExecutorId(executor.id), attempts), |_| None);
+        let is_deaf = order.is_some() || report.is_some_and(|report| report.is_cut_off);
+        let Some(lease) = state.lease(id).filter(|_| is_deaf && state.write_level() >= IDENTITY_LEVEL) else {
             self.deaf_since.remove(&id);
             return false;
         };
 
-        let since = *self.deaf_since.entry(id).or_insert(now);
+        let since = self.deaf_since.get(&id).filter(|(_, known)| *known == order).map_or(now, |it| it.0);
+        self.deaf_since.insert(id, (since, order));
         now.since(since) > Duration::from_millis(lease.ttl_ms)
     }
 

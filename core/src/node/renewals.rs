@@ -45,7 +45,8 @@ impl Node {
 
         let report = extension.and_then(|extension| extension.report.as_deref());
         if !executor.removing
-            && report.is_some_and(|it| lead.lets_lease_end(&self.state, executor, it, heard))
+            && extension.is_some()
+            && lead.lets_lease_end(&self.state, executor, (report, &request.reports), heard)
         {
             return Err(self.unavailable(
                 "the masters' answers have not reached the executor: its lease is left to end",

@@ -7,7 +7,7 @@ use crate::{
 };
 use core::time::Duration;
 use quorate_core::{
-    limits::{AGENT_REQUEST_MS, AGENT_RETRY_MAX_MS},
+    limits::{AGENT_LEAVE_MS, AGENT_REQUEST_MS, AGENT_RETRY_MAX_MS},
     types::{ExecutorId, Time},
 };
 use quorate_proto::v1::ExecutorDrain;
@@ -95,6 +95,8 @@ pub(crate) struct Failover {
     leases: BTreeMap<u8, Lease>,
     /// Each directory id that a machine has had. Clones share one until the masters notice.
     directories: BTreeSet<(u64, u8)>,
+    /// The executor that has left with the present log entry, after it had the time to report all its attempts.
+    pub(crate) left_calmly: Option<ExecutorId>,
 }
 
 impl Failover {
@@ -202,6 +204,10 @@ impl Failover {
             self.drain(judge, executor, mode, deadline);
         }
 
+        self.left_calmly = match commit.request {
+            Some(Accepted::Leave { executor }) => Some(executor).filter(|id| self.could_report(judge, *id)),
+            _ => None,
+        };
         for (id, status) in &commit.executors {
             match status {
                 Some(status) => self.register(judge, *id, status),
@@ -216,6 +222,20 @@ impl Failover {
                 registration.is_awaited = true;
             }
         }
+    }
+
+    /// Whether an executor with a durable identity is shutting down, and nothing has kept it from reaching the masters.
+    fn could_report(&self, judge: &Judge<'_>, id: ExecutorId) -> bool {
+        let patience = Duration::from_millis(AGENT_LEAVE_MS);
+        let Some(registration) = self.registration(id).filter(|it| it.has_joined) else { return false };
+        registration.machine.is_some_and(|machine| {
+            let calm = judge.calm.of_masters().max(judge.calm.undisturbed(Scope::Machine(machine)));
+            let calm = calm.max(judge.calm.undisturbed(Scope::Pause(machine)));
+            self.leased(judge, machine) == Some(id)
+                && judge.calm.undisturbed(Scope::Executor(machine)) > judge.now
+                && (calm <= registration.registered_at || judge.now.since(calm) > 2 * patience)
+                && 12 * judge.settings.round_trip < patience / 4
+        })
     }
 
     /// A request applies to all registrations of a machine, even if the one that it names is gone.

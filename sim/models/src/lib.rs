@@ -128,7 +128,7 @@ impl Models {
                 self.files.kept(judge, &self.failover, machine, &serials);
             }
             Observation::VolumeDeletion { machine, volume, is_deleted } => {
-                self.jobs.volume_deletion(judge, machine, &volume, is_deleted);
+                self.jobs.volume_deletion(judge, &self.failover, machine, &volume, is_deleted);
             }
         }
     }

@@ -6,6 +6,7 @@ use crate::{
         endpoint::Endpoint,
         event::{DiskEvent, Event},
         random::{Purpose, again, draw, within},
+        time::MICROSECOND,
     },
     machines::{disk::StoredSnapshot, value_files::ValueNews},
     metrics::marks::SimMark,
@@ -17,7 +18,12 @@ use quorate_core::{
     Node,
     contract::Snapshot,
     state::{Reach, State},
+    types::Time,
 };
+use quorate_models::{Observation, Scope};
+
+/// A calm master has at most so many committed entries that wait to be applied.
+const CALM_BACKLOG: u64 = 8;
 
 impl World {
     /// Differs for each write of a master.
@@ -122,6 +128,16 @@ impl World {
         }
     }
 
+    /// A master is not calm while its clients commit entries faster than its disk delivers their values.
+    fn note_backlog(&mut self, at: usize) {
+        let status = self.masters[at].node.as_ref().map(Node::status);
+        let backlog = status.map_or(0, |status| status.commit_index.saturating_sub(status.applied_index));
+        if backlog > CALM_BACKLOG {
+            let until = Time(self.time + backlog * self.plan.disk.sync_max_us * MICROSECOND);
+            self.observe(Observation::Fault { scope: Scope::Master(at as u8), from: Time(self.time), until });
+        }
+    }
+
     /// Does the work that a node has handed out. Its result arrives at once from the cache, and later from the disk.
     pub(super) fn read_values(&mut self, at: usize) {
         self.check_hang_passed(at);
@@ -143,6 +159,10 @@ impl World {
                 Some(index) => format!("values for entry {index}, at which the log waits"),
                 None => "values for a request".to_owned(),
             });
+
+            if entry.is_some() {
+                self.note_backlog(at);
+            }
 
             let (result, times) = match work.attempt(Reach::Cache) {
                 Ok(result) => (Ok(result), 0),

@@ -125,7 +125,7 @@ def test_batch_tasks_that_start_and_end_during_restarts_run_once_and_leave_nothi
     with started() as fleet:
         executor = fleet.agent("a")
         command = f"echo $QUORATE_TASK >>{fleet.place}/began"
-        fleet.apply("", id="work", tasks=150, command=command, **FREE)
+        fleet.apply("", id="work", tasks=150, command=command, on_interruption="fail", **FREE)
 
         for _ in range(4):
             if how == "reload":

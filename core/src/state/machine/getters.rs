@@ -12,8 +12,8 @@ use crate::{
         store::{Pages, Space, Span, Store, ValueError, range::Budget},
     },
     types::{
-        ClusterTime, ExecutorId, Index, JobId, LeaseId, NodeId, ParticipantId, Revision, SessionId, TaskKey,
-        Timestamp,
+        AttemptId, ClusterTime, ExecutorId, Index, JobId, LeaseId, NodeId, ParticipantId, Revision,
+        SessionId, TaskKey, Timestamp,
     },
 };
 use quorate_proto::{etcd::RangeRequest, v1 as pb, v2};
@@ -377,6 +377,10 @@ impl State {
 
     pub(crate) fn may_outlive_lease(&self, id: ExecutorId) -> bool {
         self.tables.jobs.may_outlive_lease(id)
+    }
+
+    pub(crate) fn unheard_order(&self, id: ExecutorId, reports: &[pb::AttemptReport]) -> Option<AttemptId> {
+        self.tables.jobs.unheard_order(id, reports)
     }
 
     pub(crate) fn image_news(&self, id: ExecutorId, reports: &[v2::ImageReport]) -> Vec<v2::ImageReport> {

@@ -118,10 +118,12 @@ impl Broker {
         self.storage.note_copy();
     }
 
-    /// Deletes all local resources of an executor that may not register: a removed one would otherwise keep them for ever.
+    /// Deletes the local resources of an executor that has been removed, which would otherwise keep them for ever. A process
+    /// that has never been registered deletes nothing: the removed executor may have had a copy of its data directory.
     pub(super) fn kept_out(self: &Arc<Self>) {
-        self.registered(ExecutorId(0));
-        self.keep_files(Vec::new());
+        if self.executor.swap(0, Relaxed) != 0 {
+            self.keep_files(Vec::new());
+        }
     }
 
     /// Issues a token to an attempt, and opens the broker's port if this is the first attempt.

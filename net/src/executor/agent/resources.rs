@@ -82,7 +82,19 @@ impl Storage {
                 list.inspect_err(|error| tracing::warn!(%error, "job-resources/kept cannot be read")).ok()?
             }
         };
-        Some(String::from_utf8_lossy(&list).lines().filter_map(parse).map(|(_, serial)| serial).collect())
+
+        let list = String::from_utf8_lossy(&list);
+        let serials = list.split_whitespace().map(|name| {
+            let serial = parse(name).map(|(_, serial)| serial);
+            if serial.is_none() {
+                tracing::warn!(
+                    name,
+                    "job-resources/kept must list names such as 3-17: nothing is cleaned up"
+                );
+            }
+            serial
+        });
+        serials.collect()
     }
 
     /// Like [`place`](Self::place), for a local resource that this registration may have inherited from an earlier one.
@@ -162,11 +174,8 @@ impl Storage {
 
     /// Deletes the local resources of registrations other than `executor`, except the `kept` serials, as long as `is_current`.
     pub(super) fn clear(&self, executor: u64, mut kept: Vec<u64>, is_current: impl Fn() -> bool) {
-        // An executor that may not register keeps nothing.
-        if executor != 0 {
-            let Some(of_copy) = self.kept_by_copy() else { return };
-            kept.extend(of_copy);
-        }
+        let Some(of_copy) = self.kept_by_copy() else { return };
+        kept.extend(of_copy);
         kept.sort_unstable();
 
         for (creator, serial) in self.local().take_while(|_| is_current()) {

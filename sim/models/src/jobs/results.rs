@@ -52,6 +52,7 @@ impl Ending<'_> {
         let after = self.after?;
         let is_counted = after.failures_total > self.before.failures_total;
         if self.is_interrupted(attempt, after) {
+            self.check_has_begun(judge, fleet, attempt);
             return None;
         }
         if !attempt.was_relaunched {
@@ -106,6 +107,14 @@ impl Ending<'_> {
         attempt.file.fails_if_interrupted
             && after.state == TaskState::Failed
             && (attempt.was_lost || was_stopped)
+    }
+
+    /// An executor that shuts down in an orderly way tells the masters which attempts it has not started.
+    fn check_has_begun(&self, judge: &mut Judge<'_>, fleet: &Failover, attempt: &Attempt) {
+        let is_known = fleet.left_calmly == Some(attempt.executor);
+        judge.check(Promise::ResultTrue, attempt.process.is_some() || !is_known, || {
+            format!("{} counts as interrupted, although its executor has left without starting it", self.id)
+        });
     }
 
     /// One failure of a task of the new version fails an update.

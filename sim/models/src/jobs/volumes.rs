@@ -86,12 +86,16 @@ impl Jobs {
     pub(crate) fn volume_deletion(
         &mut self,
         judge: &mut Judge<'_>,
+        fleet: &Failover,
         machine: u8,
         volume: &v2::VolumeName,
         is_deleted: bool,
     ) {
         let Some(data) = task_of(volume).map(|task| (task, machine, volume.name.clone())) else { return };
-        let is_doomed = self.volumes.doomed.get_mut(&data).map(Option::take).is_some();
+        // A clone that registers after the request takes over the identity that the request has named.
+        let is_inherited = fleet.is_clone(machine)
+            && self.listing(fleet, &data).is_some_and(|listed| listed.state == VolumeState::Deleting);
+        let is_doomed = self.volumes.doomed.get_mut(&data).map(Option::take).is_some() || is_inherited;
         let user = self.user_of(&data);
 
         judge.check(Promise::VolumeKept, is_doomed && user.is_none(), || {

@@ -17,9 +17,13 @@ use crate::{
         },
         tables::{Tables, Txn},
     },
-    types::{ClusterTime, ExecutorId, JobId, TaskKey},
+    types::{AttemptId, ClusterTime, ExecutorId, JobId, TaskKey},
 };
-use quorate_proto::{v1::TaskState, v2};
+use quorate_proto::{
+    v1::{AttemptPhase, AttemptReport, JobState, TaskState},
+    v2,
+};
+use std::collections::BTreeMap;
 
 /// When a task is replaced whose executor is absent since this time. `None`: it does not run on.
 pub(crate) fn replaced_at(tables: &Tables, key: &TaskKey, since: ClusterTime) -> Option<ClusterTime> {
@@ -39,6 +43,34 @@ impl Tables {
             .held(id)
             .filter_map(|key| self.version_tail(&key.job, self.jobs.task(key)?.version));
         tails.any(|tail| tail.disconnect.is_some()) || self.holdovers.any_wanted_on(id)
+    }
+
+    /// The first attempt that an executor which may run without a lease has been told to start or stop, and has not.
+    pub(crate) fn unheard_order(&self, id: ExecutorId, reports: &[AttemptReport]) -> Option<AttemptId> {
+        // An attempt that is stopping may hold the capacity that another one waits for.
+        if reports.iter().any(|it| it.phase() == AttemptPhase::Stopping) {
+            return None;
+        }
+
+        let reported = reports.iter().filter_map(|it| Some((it.attempt.as_ref()?, it.phase())));
+        let phases =
+            BTreeMap::from_iter(reported.map(|(it, phase)| ((it.job.as_str(), it.number, it.epoch), phase)));
+        let order = self.jobs.slots.held(id).find_map(|key| {
+            let task = self.jobs.task(key)?;
+            let is_unheard = match phases.get(&(key.job.as_str(), key.number, task.epoch)) {
+                None => true,
+                Some(AttemptPhase::Ended) => false,
+                Some(_) => task.is_stopping() || self.jobs.job(&key.job)?.state() == JobState::Canceling,
+            };
+            is_unheard.then(|| task::attempt(key, task))
+        })?;
+
+        // The masters may have given up the attempts that let the executor run without a lease.
+        let is_given_up = |&(job, number, epoch): &(&str, u32, u64)| {
+            let task = JobId::parse(job).and_then(|job| self.jobs.task(&TaskKey { job, number }));
+            task.is_none_or(|task| (task.executor, task.epoch) != (id.0, epoch))
+        };
+        (self.may_outlive_lease(id) || phases.keys().any(is_given_up)).then_some(order)
     }
 }
 

@@ -12,7 +12,7 @@ use crate::{
     state::{
         RecordId,
         jobs::{
-            lifecycle::resources,
+            lifecycle::{resources, volumes},
             states::executor::Event,
             tables::{Txn, executors::without_operators, machine::Machine},
         },
@@ -60,6 +60,9 @@ pub(crate) fn drain(
             aside::mend(&mut executor);
         }
         txn.put(&ExecutorId(executor.id), executor);
+    }
+    if is_undrain {
+        volumes::drain_ended(txn, machine.directory);
     }
     Ok(())
 }

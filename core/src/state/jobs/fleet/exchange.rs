@@ -54,7 +54,8 @@ impl Tables {
     /// The response to an executor's report. `None`: the cluster does not know its identity yet.
     pub(crate) fn executor_orders(&self, id: ExecutorId, asks_for_files: bool) -> Option<v2::ExecutorOrders> {
         let executor = self.fleet.get(id).filter(|_| self.fleet.identities.contains_key(&id))?;
-        let mut orders = message!(v2::ExecutorOrders { directory: executor.directory });
+        let is_closed = self.fleet.shutting_down.contains(&id);
+        let mut orders = message!(v2::ExecutorOrders { directory: executor.directory, is_closed: is_closed });
         if self.fleet.owner(executor.directory).is_none_or(|owner| owner.id != id.0) {
             return Some(orders);
         }

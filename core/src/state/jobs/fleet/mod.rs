@@ -216,6 +216,9 @@ fn fail_over(txn: &mut Txn<'_>, id: ExecutorId, ending: Ending) {
         }
         txn.delete::<v2::ExecutorIdentity>(&id);
     }
+    if executor.drain() != pb::ExecutorDrain::Unspecified {
+        volumes::drain_ended(txn, executor.directory);
+    }
     txn.delete::<pb::Executor>(&id);
     txn.trace(ClusterEvent::ExecutorGone { executor: id, lost });
 

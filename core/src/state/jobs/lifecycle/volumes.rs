@@ -49,6 +49,11 @@ pub(crate) fn has_room(tables: &Tables, id: &JobId, wanted: &Specification) -> R
 fn handle(txn: &mut Txn<'_>, id: &VolumeId, event: Event) {
     let Some(mut volume) = txn.tables().volumes.all.get(id).map(|it| it.as_ref().clone()) else { return };
 
+    // A rollout may have spared a task because of this volume.
+    if matches!(event, Event::DeletionRequested | Event::Forgotten) {
+        reconcile_job(txn, &id.0.job);
+    }
+
     match machine::apply(&mut volume, event) {
         Effect::Ignore => return,
         Effect::Delete => return txn.delete::<v2::Volume>(id),
@@ -60,6 +65,19 @@ fn handle(txn: &mut Txn<'_>, id: &VolumeId, event: Event) {
     }
     volume.awaited_since_ms = 0;
     txn.edit(id, |stored: &mut v2::Volume| *stored = volume);
+}
+
+fn reconcile_job(txn: &mut Txn<'_>, id: &JobId) {
+    if txn.tables().jobs.demand(id).is_some() {
+        txn.mark_dirty(id.clone());
+    }
+}
+
+/// Resumes the rollouts that have spared tasks whose volumes are in this data directory, because its drain has ended.
+pub(crate) fn drain_ended(txn: &mut Txn<'_>, directory: u64) {
+    for job in Vec::from_iter(txn.tables().volumes.in_directory(directory).map(|(id, _)| id.0.job.clone())) {
+        reconcile_job(txn, &job);
+    }
 }
 
 /// Records the volumes of a task that has just been given to an executor, and abandons those on other machines.
@@ -232,9 +250,9 @@ pub(crate) fn discover(txn: &mut Txn<'_>, executor: ExecutorId, reported: &[v2::
         txn.put(&id, volume);
         if !is_attached {
             handle(txn, &id, Event::TaskLeft);
-        } else if txn.tables().jobs.demand(&id.0.job).is_some() {
+        } else {
             // Its task may begin to wait for it.
-            txn.mark_dirty(id.0.job);
+            reconcile_job(txn, &id.0.job);
         }
     }
 }

@@ -76,9 +76,11 @@ impl Table {
 }
 
 impl Tables {
-    /// Whether a job has a task or a reservation on an executor.
+    /// Whether a job has a task, a reservation or a holdover on an executor.
     pub(crate) fn takes_room_on(&self, executor: ExecutorId, job: &JobId) -> bool {
-        self.jobs.slots.held_of(executor, job) > 0 || self.jobs.reservations.has_any(executor, job)
+        self.jobs.slots.held_of(executor, job) > 0
+            || self.jobs.reservations.has_any(executor, job)
+            || self.holdovers.on(executor).any(|(key, _)| key.job == *job)
     }
 
     /// Whether a task is held, or has a reservation.

@@ -191,7 +191,8 @@ pub(crate) fn abandon_overdue(txn: &mut Txn<'_>, id: &JobId) -> Waits {
         let earliest = due.filter(|_| counts).map(|due| due.0.max(1));
         let mut since_ms = earliest.map_or(0, |earliest| match first.awaited_since_ms {
             0 => earliest.max(txn.time.0),
-            since_ms => since_ms.max(earliest),
+            // A new version may have ended the backoff after which the wait was to begin.
+            since_ms => since_ms.min(txn.time.0).max(earliest),
         });
         let mut end_ms = since_ms.saturating_add(limit_ms);
 

@@ -320,7 +320,11 @@ impl Failover {
             }
             if registration.is_set_aside {
                 let calm = self.calm_of(judge, *id);
-                judge.check_deadline(Promise::StartPrompt, calm, (calm, Duration::ZERO), || {
+                // The registration of a clone looks like a restart, until the next heartbeats disprove that.
+                let is_clone = |it: &&Registration| it.machine.is_some_and(|machine| self.is_clone(machine));
+                let clones = self.registrations.values().filter(|it| is_clone(it) && is_clone(&registration));
+                let since = clones.map(|it| it.registered_at).fold(calm, Time::max);
+                judge.check_deadline(Promise::StartPrompt, calm, (since, Duration::ZERO), || {
                     format!("executor {id} is healthy, and is still set aside")
                 });
             }

@@ -101,6 +101,8 @@ pub struct Master {
     pub steps: Vec<(usize, u64)>,
     /// The newest state that this run has saved, whether the node has been told or not.
     pub saves: Index,
+    /// Its commit index when it began to save that state.
+    pub commit_at_save: Index,
     /// Until when its processor is busy.
     pub busy_until: u64,
     /// The damage to its disk that it was told about.
@@ -190,6 +192,7 @@ impl Master {
             slow: Vec::new(),
             steps: Vec::new(),
             saves: Index(0),
+            commit_at_save: Index(0),
             busy_until: 0,
             told_damage: None,
             batch: None,

@@ -5,12 +5,13 @@
 use super::{Invariant, Ledger};
 use crate::{
     common::fixtures::{SITE_BACKOFF_MAX_MS, SITE_SERVICE},
+    machines::master::Master,
     plan::Site,
 };
 use core::time::Duration;
 use quorate_core::{
     state::{State, StopCause},
-    types::{AttemptId, Epoch, ExecutorId, JobId, Term, Time},
+    types::{AttemptId, Epoch, ExecutorId, Index, JobId, Term, Time},
 };
 use quorate_proto::v1 as pb;
 use quorate_scenario::HealthyProcesses;
@@ -48,8 +49,10 @@ pub(crate) struct Availability {
     stopping: BTreeSet<AttemptId>,
     /// Since which cluster time the log has an attempt on an executor that is cut off, in milliseconds.
     unheard: BTreeMap<AttemptId, u64>,
-    /// The highest term, and the cluster time at which it began. Each new leader renews all leases.
+    /// The highest term, and the cluster time at which its leader began to work. Each new leader renews all leases then.
     term: (Term, u64),
+    /// Until an entry after this one is committed, the leader may not have begun: it first commits an entry of its term.
+    begins_after: Option<Index>,
 }
 
 fn is_of_site(attempt: &AttemptId) -> bool {
@@ -93,11 +96,19 @@ impl Availability {
         self.fetched.insert((machine, tag.to_owned()));
     }
 
-    /// Follows the committed state, after a step of a master that is in `term`.
-    pub(crate) fn follow(&mut self, ledger: &mut Ledger, state: &State, term: Term) {
-        if term > self.term.0 {
-            self.term = (term, state.time().0);
+    /// Follows the committed state, after a step of a master.
+    pub(crate) fn follow(&mut self, ledger: &mut Ledger, state: &State, master: &Master) {
+        let term = master.disk.image.hard_state.term;
+        if let Some(raft) = master.node.as_ref().map(|node| node.raft()).filter(|_| term >= self.term.0)
+            && raft.first_of_term().is_some_and(|first| raft.commit() < first)
+        {
+            self.begins_after = Some(raft.last_index());
         }
+        if term > self.term.0 || self.begins_after.is_some() {
+            self.term = (term.max(self.term.0), state.time().0);
+        }
+        self.begins_after.take_if(|last| state.index() > *last);
+
         let Some(id) = self.site.and_then(|_| JobId::parse(SITE_SERVICE)) else { return };
         self.check_unheard(ledger, state, &id);
 

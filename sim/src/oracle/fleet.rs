@@ -9,7 +9,7 @@ use quorate_core::{
     command::{LogCommand, LogProposal},
     level::{LOST_ONCE_LEVEL, OPERATED_LEVEL, V2_LEVEL},
     limits::{ASIDE_MS, EXECUTOR_UNABLE},
-    state::{ApplyOutcome, State},
+    state::{ApplyOutcome, RecordId, State},
     trace::ClusterEvent,
     types::{ExecutorId, Index, JobId},
 };
@@ -44,8 +44,9 @@ impl Fleet {
             self.wanted.clear();
             self.unable.clear();
         }
-        for event in &applied.events {
-            if let ClusterEvent::ExecutorRegistered { executor } = event
+        // An executor that has registered at a lower feature level reports its directory later.
+        for record in &applied.touched {
+            if let RecordId::Executor(executor) = record
                 && let Some(executor) = state.executor(*executor).filter(|it| it.directory != 0)
             {
                 self.directories.entry(executor.directory).or_default().insert(executor.name.clone());

@@ -192,7 +192,8 @@ pub fn is_bounded(ledger: &mut Ledger, node: &Node, id: NodeId, plan: &MastersPl
     is_bounded_behind(ledger, node, id, plan, Index(0));
 }
 
-/// The same for the entries behind `saving`. Those up to it leave the log when their snapshot is saved, which is up to the disk.
+/// The same for the entries behind `saving`, the commit index at which the unfinished snapshot began. A node that catches up
+/// may apply any number of entries at once, and they leave the log only when the disk has saved snapshots of them.
 pub(crate) fn is_bounded_behind(
     ledger: &mut Ledger,
     node: &Node,

@@ -167,8 +167,8 @@ impl Known {
         pb::ListExecutorsReply { executors, more, drained }
     }
 
-    /// Whether a job was reported correctly, with a reason for each waiting task.
-    fn job_is(&self, ask: &pb::GetJobRequest, said: &pb::JobStatus) -> bool {
+    /// Whether a job was reported correctly, with a reason for each task that waits, is cut off or is not ready.
+    fn job_is(&self, state: &State, ask: &pb::GetJobRequest, said: &pb::JobStatus) -> bool {
         let mut rest = said.clone();
         let mut waiting: Vec<u32> = rest.waiting.drain(..).flat_map(|it| it.tasks).collect();
         waiting.sort_unstable();
@@ -177,6 +177,8 @@ impl Known {
             let is_drained = |id| self.executors.iter().any(|it| it.id == id && it.drain != 0);
             let waits = |task: &&pb::Task| {
                 task.state() == TaskState::Pending
+                    || state.is_cut_off(ExecutorId(task.executor))
+                    || state.readiness_failure(task).is_some()
                     || (is_drained(task.executor) && waiting.contains(&task.number))
             };
             status.tasks.iter().filter(waits).map(|task| task.number).collect::<Vec<_>>() == waiting
@@ -251,7 +253,7 @@ pub(super) fn check(
         }
         (Some(Ask::GetJob(ask)), Some(Body::Job(said))) => {
             let known = Known::of(state);
-            told(known.job_is(ask, said), &known.job_with_tasks(ask))
+            told(known.job_is(state, ask, said), &known.job_with_tasks(ask))
         }
         (Some(Ask::ListJobs(ask)), Some(Body::ListJobs(said))) => {
             let known = Known::of(state);

@@ -246,6 +246,8 @@ impl World {
                         &self.plan.masters.log,
                     );
                 }
+                let commit = master.node.as_ref().map_or(Index(0), |node| node.raft().commit());
+                self.masters[at].commit_at_save = commit;
                 self.masters[at].saves = snapshot.at.index;
                 self.disk_later(at, 20, DiskEvent::Saved(snapshot));
             }

@@ -590,7 +590,8 @@ impl World {
                 self.ledger.reach(Situation::FrozenWhileSaving);
             } else if !late && master.awaits_snapshot() {
                 self.ledger.reach(Situation::SavingAtEnd);
-                log::is_bounded_behind(&mut self.ledger, node, master.id, &self.plan.masters, master.saves);
+                let saving = master.commit_at_save;
+                log::is_bounded_behind(&mut self.ledger, node, master.id, &self.plan.masters, saving);
             } else if !late {
                 log::is_bounded(&mut self.ledger, node, master.id, &self.plan.masters);
             }

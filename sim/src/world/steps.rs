@@ -330,11 +330,7 @@ impl World {
             oracles.duties.stepped(&mut self.ledger, master, now, (&self.timing, &flow));
             oracles.watchers.stepped(&mut self.ledger, &oracles.reference, &self.masters, at);
             disk_space::stepped(&mut self.ledger, master);
-            self.availability.follow(
-                &mut self.ledger,
-                &oracles.reference.state,
-                master.disk.image.hard_state.term,
-            );
+            self.availability.follow(&mut self.ledger, &oracles.reference.state, master);
             for claim in core::mem::take(&mut oracles.reference.jobs.claims) {
                 oracles.process_rules.claimed(&mut self.ledger, &claim);
             }

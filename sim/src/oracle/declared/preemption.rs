@@ -137,11 +137,15 @@ impl Preemption {
                     held.iter().filter(|it| it.key == victim.key || !is_preempted(state, it.key)),
                 );
                 let is_claimed = service_claims(step.before).iter().any(|it| it.executor == executor.id);
-                ledger.check(
-                    Invariant::PreemptsFairly,
-                    is_claimed || !claimant.has_room(executor, &spared),
-                    || says("needlessly"),
-                );
+                // Backoffs end after the round, and the new claim may keep such a task out of its own room.
+                let is_over = |it: &pb::Reservation| {
+                    it.is_backoff() && it.until_ms <= state.time().0 && !others.contains(it)
+                };
+                let mut taken = others.to_vec();
+                taken.extend(reservations(step.before).into_iter().filter(is_over));
+                let had_room = Contender::waiting(state, claimant.key, &taken)
+                    .is_some_and(|it| it.has_room(executor, &spared));
+                ledger.check(Invariant::PreemptsFairly, is_claimed || !had_room, || says("needlessly"));
             }
         }
     }

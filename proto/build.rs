@@ -86,6 +86,14 @@ const BOXED: [&str; 11] = [
     ".quorate.v2.Envelope.body.history",
 ];
 
+/// Released types that are `Eq` and `Hash`. prost does not derive those for a message with a list of messages.
+const HASHED: [&str; 4] = [
+    ".quorate.v2.CollectionLoad",
+    ".quorate.v2.JoinRequest",
+    ".quorate.v2.LoadRequest",
+    ".quorate.v2.QueryNodeStatus",
+];
+
 fn main() -> Result<(), Box<dyn Error>> {
     // Not the folder: it is newer in the copy for planted bugs, and all that is built would be built again.
     for file in FILES {
@@ -109,6 +117,9 @@ pub(crate) fn generate(has_clients: bool, has_servers: bool) -> Result<(), Box<d
     config.bytes(["."]).type_attribute(GROWING, "#[non_exhaustive]");
     for field in BOXED {
         config.boxed(field);
+    }
+    for message in HASHED {
+        config.message_attribute(message, "#[derive(Eq, Hash)]");
     }
     if has_clients {
         let services = tonic_prost_build::configure()

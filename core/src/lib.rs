@@ -116,6 +116,7 @@ pub mod offer;
 mod query;
 mod refuse;
 mod released;
+mod selector;
 pub mod state;
 pub mod survivor;
 pub mod tape;

@@ -69,7 +69,7 @@ fn what_few_seeds_leave_out_is_listed() {
 #[cfg_attr(debug_assertions, ignore = "needs an optimised build: cargo xtask sim")]
 fn a_known_fault_fails_a_run_only_if_it_is_included() {
     let scratch = Scratch::new("known");
-    for fault in ["change-ignores-after", "loading-counts-as-loaded"] {
+    for fault in quorate_models::KnownFault::all().map(quorate_models::KnownFault::name) {
         let run = sim(&scratch, &["run", "--include", fault, "--max-failures", "1", "--no-shrink"]);
         let report = error(&run);
         assert_eq!(run.status.code(), Some(1), "{report}");
@@ -83,7 +83,7 @@ fn a_known_fault_fails_a_run_only_if_it_is_included() {
 
     let unknown = sim(&scratch, &["run", "--include", "everything"]);
     assert_eq!(unknown.status.code(), Some(2));
-    assert!(error(&unknown).contains("one of: change-ignores-after, "), "{}", error(&unknown));
+    assert!(error(&unknown).contains("one of: change-ignores-after"), "{}", error(&unknown));
 }
 
 #[test]

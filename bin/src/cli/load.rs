@@ -1,5 +1,6 @@
 //! `quorate collection load`, `release`, `routes` and `statistics`: a collection on its query nodes.
 
+use super::job::selector;
 use crate::{
     cluster::Client,
     config::values::parse_duration,
@@ -25,7 +26,16 @@ pub(super) struct LoadArgs {
     /// Use only the query nodes of this tenant (an owner of collections; see `quorate tenant`)
     #[arg(long, value_name = "NAME", default_value_t, hide_default_value = true)]
     tenant: String,
-    /// Wait up to this long for query nodes to serve all stored segments, and fail on timeout
+    /// Use only the query nodes whose labels match this selector, such as `pool = gpu`. May be repeated
+    #[arg(long, value_name = "SELECTOR", conflicts_with = "tenant")]
+    required: Vec<String>,
+    /// Spread each segment's replicas across the values of this label, such as `zone`. Replicas are always spread across hosts
+    #[arg(long, value_name = "LABEL", default_value_t, hide_default_value = true)]
+    spread: String,
+    /// Ask other query nodes too if a node finishes no load for this long [default: 30s]
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    load_timeout: Option<Duration>,
+    /// Wait up to this long for query nodes to load all replicas of all stored segments, and fail on timeout
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     wait: Option<Duration>,
 }
@@ -45,12 +55,18 @@ pub(super) struct StatisticsArgs {
 
 impl LoadArgs {
     pub(super) async fn run(self, cluster: &Client, format: Format) -> Result<(), Failure> {
-        let Self { name, replicas, tenant, wait } = self;
+        let Self { name, replicas, tenant, required, spread, load_timeout, wait } = self;
+        let required = required.iter().map(|text| selector::parse(text)).collect::<Result<Vec<_>, _>>();
+        let required = required.map_err(|why| Failure::usage(format!("--required: {why}")))?.concat();
         cluster
             .call_v2(message!(v2::LoadRequest {
                 collection: name.clone(),
                 replicas: replicas,
-                tenant: tenant
+                tenant: tenant,
+                required: required,
+                spread: spread,
+                // 0 would choose the default.
+                load_timeout_ms: load_timeout.map_or(0, |it| (it.as_millis() as u64).max(1)),
             }))
             .await?;
 
@@ -58,18 +74,26 @@ impl LoadArgs {
         let describe = message!(v2::DescribePartitionRequest { collection: name.clone() });
         let (description, progress) = loop {
             let description = cluster.call_v2(describe.clone()).await?;
-            let v2::Statistics { served, flushed, .. } = description.statistics.unwrap_or_default();
-            let progress = format!("query nodes serve {served} of its {flushed} flushed segments");
+            let v2::Statistics { served, flushed, under_replicated, lacking, .. } =
+                description.statistics.unwrap_or_default();
+            let is_loading = served < flushed || under_replicated + lacking > 0 || description.is_changing;
+            let mut progress = format!("query nodes serve {served} of its {flushed} flushed segments");
+            if under_replicated > 0 {
+                progress =
+                    format!("{progress}; {under_replicated} have fewer than {replicas} loaded replicas");
+            } else if lacking > 0 {
+                progress = format!("{progress}; {lacking} have no eligible query node to move to");
+            }
 
             match wait {
-                Some(wait) if served < flushed && began.elapsed() >= wait => {
+                Some(wait) if is_loading && began.elapsed() >= wait => {
                     let failure =
                         Failure::refused(format!("collection {name} is still being loaded: {progress}"));
                     return Err(failure.with_next(
-                        "run `quorate query-node list` to check that the query nodes have enough free memory",
+                        "run `quorate query-node list` to check that there are enough query nodes, that they have free memory, and that their loads succeed",
                     ));
                 }
-                Some(_) if served < flushed => sleep(CATALOG_POLL).await,
+                Some(_) if is_loading => sleep(CATALOG_POLL).await,
                 Some(_) | None => break (description, progress),
             }
         };

@@ -51,6 +51,23 @@ pub(super) enum SegmentCommand {
         /// ID of the segment
         id: u64,
     },
+    /// Add an existing file to a collection as a stored segment (a group of rows), for a bulk import or a repair
+    #[command(after_help = EXAMPLES)]
+    Register {
+        /// Name of the collection
+        collection: String,
+        /// Location of the file, as the processes that serve queries expect it
+        location: String,
+        /// Number of rows in the file
+        #[arg(long, value_name = "COUNT")]
+        rows: u64,
+        /// Channel (shard of the collection's writes) that the rows belong to
+        #[arg(long, value_name = "NUMBER", default_value_t = 0)]
+        channel: u32,
+        /// Partition that the rows belong to, instead of the default partition
+        #[arg(long, value_name = "NAME", default_value_t, hide_default_value = true)]
+        partition: String,
+    },
     /// Delete a segment (a group of rows) that has been written to storage
     #[command(after_help = EXAMPLES)]
     Delete {
@@ -79,6 +96,16 @@ impl SegmentCommand {
                 seal(&cluster, pb::SealSegmentsRequest { collection, partition }, wait, shared.output).await
             }
             Self::Show { id } => show(&cluster, id, shared.output).await,
+            Self::Register { collection, location, rows, channel, partition } => {
+                let request = message!(v2::RegisterSegmentRequest {
+                    collection: collection,
+                    partition: partition,
+                    channel: channel,
+                    rows: rows,
+                    location: location,
+                });
+                register(&cluster, request, shared.output).await
+            }
             Self::Delete { id } => {
                 cluster.call_v2(message!(v2::DeleteSegmentRequest { id: id })).await?;
                 if shared.output == Format::Json {
@@ -207,6 +234,19 @@ async fn show(cluster: &Client, id: u64, format: Format) -> Result<(), Failure> 
     found.copies.iter().try_for_each(|copy| {
         output::line(&format!("query node {}: {}", copy.node, catalog::copy_state(copy)))
     })
+}
+
+async fn register(
+    cluster: &Client,
+    request: v2::RegisterSegmentRequest,
+    format: Format,
+) -> Result<(), Failure> {
+    let location = request.location.clone();
+    let pb::Segment { id, rows, .. } = cluster.call_v2(request).await?;
+    if format == Format::Json {
+        return output::json(&json!({ "id": id, "rows": rows, "location": location }));
+    }
+    output::line(&format!("segment {id} is registered with {rows} rows at {location:?}"))
 }
 
 async fn garbage(cluster: &Client, format: Format) -> Result<(), Failure> {

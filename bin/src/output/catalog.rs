@@ -127,6 +127,10 @@ pub(crate) fn whole_segment(found: &v2::Segment) -> Value {
 /// The name of a copy's state.
 pub(crate) fn copy_state(copy: &v2::Copy) -> &'static str {
     match copy.state() {
+        v2::CopyState::Queued => "queued",
+        v2::CopyState::Overdue => "overdue",
+        v2::CopyState::Failed => "failed",
+        v2::CopyState::Away => "away",
         v2::CopyState::Loading => "loading",
         v2::CopyState::Loaded => "loaded",
         v2::CopyState::Leaving => "leaving",
@@ -149,6 +153,13 @@ pub(crate) fn description(of: &v2::Description) -> Value {
         "memory_bytes": sums.memory_bytes,
         "replicas": of.replicas,
         "tenant": of.tenant,
+        "loaded_replicas": sums.loaded_replicas,
+        "under_replicated": sums.under_replicated,
+        "lacking": sums.lacking,
+        "colocated": sums.colocated,
+        "required": Vec::from_iter(of.required.iter().map(ToString::to_string)),
+        "spread": of.spread,
+        "load_timeout_ms": of.load_timeout_ms,
     })
 }
 

@@ -105,12 +105,15 @@ pub const REPLACED_RUNS_LEVEL: u32 = 11;
 /// From this level on, a new `update.deadline` applies to the rolling update that is in progress.
 pub const UPDATED_DEADLINES_LEVEL: u32 = 11;
 
-/// From this level on, the search for missing replicas continues past segments that are already on every node with free
-/// memory.
-pub const COMPLETE_SEARCH_LEVEL: u32 = 11;
+/// From this level on, one reconciler assigns segments to query nodes, with failure domains, load deadlines and a
+/// restart grace. A proxy can be limited to some collections, and a file can be registered as a segment.
+pub const RECONCILER_LEVEL: u32 = 11;
 
 /// From this level on, leader changes never move timestamps further ahead of the clock.
 pub const STEADY_TIMESTAMPS_LEVEL: u32 = 11;
+
+/// From this level on, ids are not repeated even after the restore of a state from a level that had none.
+pub const RESTORED_IDS_LEVEL: u32 = 11;
 
 /// From this level on, a machine is listed as lost only once, even if one of its registrations has no directory id.
 pub const LOST_ONCE_LEVEL: u32 = 11;

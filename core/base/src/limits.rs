@@ -401,6 +401,24 @@ pub const REPLICAS: (u32, u32) = (16, 1);
 pub const PLACED_SEGMENTS: usize = 1_000;
 /// Segments that one answer to a heartbeat tells a query node to load, and to release.
 pub const HEARTBEAT_COPIES: usize = 256;
+/// Maximum number of loads that a query node has under way. Half of them are reserved for segments that nobody serves.
+pub const LOAD_QUEUE: u64 = 64;
+/// How long a query node may go without finishing a load, in milliseconds: (minimum, maximum, default).
+pub const LOAD_TIMEOUT_MS: (u64, u64, u64) = (1_000, 3_600_000, 30_000);
+/// The wait before a query node is asked again for a segment that it has failed to load, in milliseconds: (first, longest).
+pub const LOAD_BACKOFF_MS: (u64, u64) = (1_000, 60_000);
+/// Maximum number of query nodes on which the load of one segment has failed or is overdue at the same time.
+pub const TROUBLED_REPLICAS: usize = 3;
+/// A query node becomes suspect when so many of its loads in a row have failed.
+pub const SUSPECT_FAILURES: u32 = 3;
+/// For how long other query nodes are preferred to a suspect one, in milliseconds: (first, longest).
+pub const SUSPECT_MS: (u64, u64) = (30_000, 600_000);
+/// For how long the replicas of a stopped query node are kept for it, in milliseconds: (maximum, default).
+pub const RESTART_GRACE_MS: (u64, u64) = (3_600_000, 60_000);
+/// Maximum number of labels of a query node.
+pub const QUERY_NODE_LABELS: usize = 32;
+/// Maximum number of collections that a proxy names when it joins.
+pub const PROXY_COLLECTIONS: usize = 256;
 /// Segments move between query nodes while the share of memory in use differs by more than this part of the higher one, in percent.
 pub const IMBALANCE_PERCENT: u64 = 10;
 /// A query node that has yet to load so many segments is given none for the sake of balance.

@@ -196,7 +196,7 @@ fn check_placement(placement: &v2::Placement, kind: v2::JobType) -> Checked<()> 
     check_selectors("placement.preferred", &placement.preferred)
 }
 
-fn check_selectors(field: &str, given: &[v2::Selector]) -> Checked<()> {
+pub(super) fn check_selectors(field: &str, given: &[v2::Selector]) -> Checked<()> {
     let mut released = Vec::new();
 
     for (at, selector) in given.iter().enumerate() {

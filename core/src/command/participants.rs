@@ -3,12 +3,13 @@
 use super::{
     LogCommand,
     catalog::{command, name},
-    field::{Checked, address, at_most, number, require},
+    field::{Checked, address, at_most, number, pairs, require},
 };
 use crate::{
     limits::{
         CHANNELS, CHANNELS_OF_WRITER, HEARTBEAT_INTERVAL_MS, INDEXES, NAME_BYTES, PARTICIPANT_TTL_MS,
-        POSITION_BYTES, REPORTED_SEGMENTS, RESERVATION_MS, RESULT_CHANNELS,
+        POSITION_BYTES, PROXY_COLLECTIONS, QUERY_NODE_LABELS, REPORTED_SEGMENTS, RESERVATION_MS,
+        RESTART_GRACE_MS, RESULT_CHANNELS,
     },
     refuse::invalid,
 };
@@ -29,6 +30,29 @@ pub(super) fn join(request: &v2::JoinRequest) -> Checked<v2::JoinRequest> {
 
     let mut request = request.clone();
     request.ttl_ms = registration(&request.registration())?;
+
+    let is_described = !request.labels.is_empty() || !request.identity.is_empty();
+    require(bytes > 0 || !is_described, "labels or identity is set: only a query node has those")?;
+    at_most("labels", &request.labels, QUERY_NODE_LABELS)?;
+    request.labels = pairs("labels", &request.labels)?;
+    if let Some(label) = request.labels.iter().find(|label| label.value.len() > NAME_BYTES) {
+        let (name, bytes) = (&label.name, label.value.len());
+        return Err(invalid(format!("labels: {name} has {bytes} bytes: {NAME_BYTES} is the limit")));
+    }
+
+    if request.identity.is_empty() {
+        let is_unset = (request.restart_grace_ms, request.previous) == (0, 0);
+        require(is_unset, "identity is missing: restart_grace_ms and previous need one")?;
+    } else {
+        text("identity", &request.identity)?;
+        let (most, default) = RESTART_GRACE_MS;
+        request.restart_grace_ms = number("restart_grace_ms", request.restart_grace_ms, 1, most, default)?;
+    }
+
+    let is_proxy = request.role() == pb::ParticipantRole::Proxy;
+    require(is_proxy || request.collections.is_empty(), "collections is set: only a proxy names those")?;
+    at_most("collections", &request.collections, PROXY_COLLECTIONS)?;
+    request.collections.iter().try_for_each(|collection| name("collections: a name", collection))?;
     Ok(request)
 }
 
@@ -58,6 +82,11 @@ pub(super) fn report_channel(request: &v2::ReportChannelRequest) -> Checked<v2::
     require(request.ownership.is_some(), "ownership is missing: it must be that of the assignment")?;
     at_most("segments", &request.segments, REPORTED_SEGMENTS)?;
     at_most("stored", &request.stored, REPORTED_SEGMENTS)?;
+
+    require(
+        request.written_below == 0,
+        "written_below is set: leave it at 0, because the leader fills it in",
+    )?;
 
     let bytes = request.position.len();
     if bytes > POSITION_BYTES {

@@ -3,7 +3,8 @@
 use crate::{
     level::{
         DEDICATED_LEVEL, EXTENDED_LEVEL, FIRST_LEVEL, JOBS_LEVEL, KEYS_LEVEL, PREEMPTION_LEVEL,
-        SHARED_RENEWALS_LEVEL, SOURCE_TLS_LEVEL, SOURCES_LEVEL, TICKS_LEVEL, TIMESTAMPS_LEVEL,
+        RECONCILER_LEVEL, SHARED_RENEWALS_LEVEL, SOURCE_TLS_LEVEL, SOURCES_LEVEL, TICKS_LEVEL,
+        TIMESTAMPS_LEVEL, V2_LEVEL,
     },
     offer,
 };
@@ -12,7 +13,7 @@ use pb::{
     define_request::Definition, engine_change::Change as Engine, engine_request::Call as EngineCall,
     keys_request::Call, source_config::Upstream,
 };
-use quorate_proto::{etcd::request_op::Request, v1 as pb};
+use quorate_proto::{etcd::request_op::Request, v1 as pb, v2};
 
 pub(crate) const fn registration_level(request: &pb::RegisterExecutorRequest) -> u32 {
     if offer::is_dedicated(request.labels.as_slice()) { DEDICATED_LEVEL } else { FIRST_LEVEL }
@@ -69,6 +70,20 @@ pub(crate) const fn catalog_level(request: &pb::ClientRequest) -> u32 {
         ) => TICKS_LEVEL,
         _ => TIMESTAMPS_LEVEL,
     }
+}
+
+pub(crate) fn catalog_v2_level(request: &v2::Request) -> u32 {
+    use v2::request::Body;
+
+    let is_plain = match &request.body {
+        Some(Body::Join(it)) => it.labels.is_empty() && it.identity.is_empty() && it.collections.is_empty(),
+        Some(Body::Load(it)) => it.required.is_empty() && it.spread.is_empty() && it.load_timeout_ms == 0,
+        Some(Body::ReportCopies(it)) => it.failed.is_empty() && it.cached.is_empty(),
+        Some(Body::ReportChannel(it)) => it.written_below == 0,
+        Some(Body::RegisterSegment(_)) => false,
+        _ => true,
+    };
+    if is_plain { V2_LEVEL } else { RECONCILER_LEVEL }
 }
 
 pub(super) fn catalog_grows(request: &pb::ClientRequest) -> bool {

@@ -193,6 +193,7 @@ impl LogCommand {
             Some(BodyV2::ReportCopies(it)) => catalog_v2(places::report_copies(it)?),
             Some(BodyV2::DrainQueryNode(it)) => catalog_v2(*it),
             Some(BodyV2::ReplaceSegments(it)) => catalog_v2(places::replace(it)?),
+            Some(BodyV2::RegisterSegment(it)) => catalog_v2(places::register(it)?),
             Some(BodyV2::DeleteSegment(it)) => catalog_v2(*it),
             Some(BodyV2::ForgetGarbage(it)) => catalog_v2(places::forget_garbage(it)?),
             Some(BodyV2::FreeCompacted(_)) => Self::FreeCompacted,

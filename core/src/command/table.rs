@@ -19,8 +19,8 @@ use super::{
     Expected,
     definition::definition_level,
     properties::{
-        catalog_grows, catalog_level, jobs_grow, jobs_level, keys_grow, keys_level, registration_level,
-        sources_grow, sources_level,
+        catalog_grows, catalog_level, catalog_v2_level, jobs_grow, jobs_level, keys_grow, keys_level,
+        registration_level, sources_grow, sources_level,
     },
 };
 use crate::{
@@ -276,8 +276,8 @@ macro_rules! with_commands {
 
             /// A `quorate.v2` request that changes the catalog, with the leader's timestamp.
             CatalogV2 { request: Box<v2::Request> as message, at: Timestamp as plain }
-                => 288, (Catalog, V2_LEVEL, Sender::client(request.id_field().is_some()),
-                    grows: matches!(request.body, Some(v2::request::Body::Load(_))),
+                => 288, (Catalog, catalog_v2_level(request), Sender::client(request.id_field().is_some()),
+                    grows: matches!(request.body, Some(v2::request::Body::Load(_) | v2::request::Body::RegisterSegment(_))),
                     reads_values: false);
 
             /// Publishes the lowest ticks of all proxies and of all writers (0 if there is no writer).

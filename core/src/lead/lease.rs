@@ -89,6 +89,13 @@ impl Leases {
         }
     }
 
+    /// For how long a lease has not been renewed.
+    pub(crate) fn silence(&self, id: LeaseId, now: Time) -> Duration {
+        self.running
+            .get(&id)
+            .map_or(Duration::ZERO, |lease| (self.counted(now) + lease.span).since(lease.ends))
+    }
+
     /// Renews a lease as of `heard`. Returns false if there is no such lease, or its end is proposed.
     pub fn renew(&mut self, id: LeaseId, heard: Time) -> bool {
         let heard = self.counted(heard);

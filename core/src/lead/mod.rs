@@ -13,7 +13,7 @@ pub mod dispatch;
 mod early_renewals;
 mod keys;
 pub mod lease;
-mod ticks;
+pub(crate) mod ticks;
 pub mod timestamps;
 
 pub use crate::released::lead::{ProposalKind, ProposalKind as Errand};
@@ -239,6 +239,11 @@ impl LeaderState {
     /// whether the lease is still valid; it is not once its end is proposed.
     pub fn renew(&mut self, id: LeaseId, heard: Time) -> bool {
         self.leases.renew(id, heard)
+    }
+
+    /// For how long the holder of a lease has not been heard from.
+    pub(crate) fn silence(&self, id: LeaseId, now: Time) -> Duration {
+        self.leases.silence(id, now)
     }
 
     /// The lease of the session to close so that another can be opened, while up to `coming` others may be opening: only if the

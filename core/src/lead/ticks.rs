@@ -27,6 +27,8 @@ struct Heard {
 pub(crate) struct Ticks {
     proxies: BTreeMap<ParticipantId, u64>,
     by_tick: BTreeSet<(u64, ParticipantId)>,
+    /// The proxies that write to all collections, by their ticks.
+    unlimited: BTreeSet<(u64, ParticipantId)>,
     /// The registrations that are proposed and not applied yet, each with the tick that a proxy begins with.
     registering: VecDeque<(Index, Timestamp)>,
     writers: BTreeMap<ParticipantId, Heard>,
@@ -46,12 +48,15 @@ impl Ticks {
     /// Follows a participant whose record was put or deleted.
     pub(crate) fn follow(&mut self, state: &State, id: ParticipantId) {
         match state.participant(id) {
-            Some(participant) if participant.role() == Role::Proxy => self.hear_proxy(id, participant.tick),
+            Some(participant) if participant.role() == Role::Proxy => {
+                self.hear_proxy(state, id, participant.tick);
+            }
             Some(_) => {}
             None => {
                 self.writers.remove(&id);
                 if let Some(tick) = self.proxies.remove(&id) {
                     self.by_tick.remove(&(tick, id));
+                    self.unlimited.remove(&(tick, id));
                 }
             }
         }
@@ -67,11 +72,16 @@ impl Ticks {
     }
 
     /// Takes the tick of a registered proxy. One that comes late changes nothing.
-    pub(crate) fn hear_proxy(&mut self, id: ParticipantId, tick: u64) {
+    pub(crate) fn hear_proxy(&mut self, state: &State, id: ParticipantId, tick: u64) {
         let known = self.proxies.entry(id).or_default();
         self.by_tick.remove(&(*known, id));
+        self.unlimited.remove(&(*known, id));
+
         *known = tick.max(*known);
         self.by_tick.insert((*known, id));
+        if state.catalog().profiles.get(id).is_none() {
+            self.unlimited.insert((*known, id));
+        }
     }
 
     /// Takes the epoch and the tick of each channel that a writer owns.
@@ -90,6 +100,25 @@ impl Ticks {
         let slowest = self.by_tick.first().map_or(now.0, |(tick, _)| *tick);
         let registering = self.registering.front().map_or(u64::MAX, |(_, at)| at.0);
         slowest.min(registering).max(state.catalog().published(Feed::ProxyTicks))
+    }
+
+    /// Like [`of_proxies`](Self::of_proxies), for the rows of one collection. `None`: it is the same tick.
+    pub(crate) fn of_collection(
+        &self,
+        state: &State,
+        collection: CollectionId,
+        now: Timestamp,
+    ) -> Option<u64> {
+        if self.unlimited.len() == self.by_tick.len() {
+            return None;
+        }
+
+        let catalog = state.catalog();
+        let name = &catalog.catalog.collection(collection.0).ok()?.name;
+        let own = catalog.profiles.proxies_of(name).map(|id| self.proxies.get(&id).copied().unwrap_or(0));
+        let slowest = own.chain(self.unlimited.first().map(|(tick, _)| *tick)).min().unwrap_or(now.0);
+        let registering = self.registering.front().map_or(u64::MAX, |(_, at)| at.0);
+        Some(slowest.min(registering)).filter(|tick| *tick > self.of_proxies(state, now))
     }
 
     /// The tick up to which a channel's owner has read it in this epoch.

@@ -192,6 +192,9 @@ impl Node {
             }
             _ => {}
         }
+        if let LogCommand::CatalogV2 { request, at } = &mut command {
+            self.add_collection_tick(request, *at);
+        }
         Ok(command)
     }
 

@@ -3,21 +3,25 @@
 use super::{Node, refuse::refused, waiting::Requester};
 use crate::{
     command::LogCommand,
-    level::V2_LEVEL,
+    lead::ticks::Ticks,
+    level::{RECONCILER_LEVEL, V2_LEVEL},
     mark::{self, CodePath},
     query::Response,
     refuse::{invalid, precondition},
-    state::participant_removed,
-    types::{LeaseId, ParticipantId, Time, Timestamp},
+    state::{State, participant_removed},
+    types::{CollectionId, LeaseId, ParticipantId, Time, Timestamp},
 };
 use pb::{Feed, ParticipantRole as Role, client_reply::Body as Reply, client_request::Body as Request};
 use quorate_proto::{
     message, v1 as pb,
     v2::{self, catalog_answer::Answer, request::Body as RequestV2},
 };
+use std::collections::BTreeSet;
 
 /// A query node has no tick, so it sends a heartbeat so many times in its lease.
 const HEARTBEATS_OF_QUERY_NODE: u64 = 10;
+/// A query node is listed as silent when it has missed so many of them.
+const MISSED_HEARTBEATS: u64 = 3;
 
 /// The participant that has sent a command, if the command is a tick.
 pub(super) fn sender(command: &LogCommand) -> Option<ParticipantId> {
@@ -63,7 +67,7 @@ impl Node {
         }
 
         if participant.role() == Role::Proxy {
-            lead.ticks.hear_proxy(id, beat.tick);
+            lead.ticks.hear_proxy(state, id, beat.tick);
         }
         let proxies_tick = lead.ticks.of_proxies(state, now);
         let often_enough = participant.ttl_ms / HEARTBEATS_OF_QUERY_NODE;
@@ -80,6 +84,7 @@ impl Node {
             interval_ms: interval_ms
         });
         if participant.role() == Role::Writer {
+            answer.ticks = collection_ticks(&lead.ticks, state, &beat.channels, now);
             let channels = catalog.writer_duties(id, &beat.channels, &mut answer);
             answer.take.iter_mut().for_each(|assignment| assignment.version = state.index().0);
             lead.ticks.hear_writer(id, state.index(), channels);
@@ -97,6 +102,17 @@ impl Node {
         Ok(())
     }
 
+    /// Adds its collection's tick to a writer's report, so that another collection's proxy cannot hold up a flush.
+    pub(super) fn add_collection_tick(&self, request: &mut v2::Request, now: Timestamp) {
+        if let Some(RequestV2::ReportChannel(report)) = &mut request.body
+            && let Some(lead) = self.lead.as_ref().filter(|lead| lead.is_active())
+            && self.state.write_level() >= RECONCILER_LEVEL
+        {
+            let collection = CollectionId(report.ownership.unwrap_or_default().collection);
+            report.written_below = lead.ticks.of_collection(&self.state, collection, now).unwrap_or(0);
+        }
+    }
+
     /// The ticks of proxies and writers, and whom they wait for. Only a leader knows them.
     #[must_use]
     pub fn ticks(&self) -> Option<v2::TickStatus> {
@@ -104,7 +120,7 @@ impl Node {
         Some(lead.ticks.status(&self.state, lead.timestamps.present(self.now.wall_ms)))
     }
 
-    /// Fills the newest ticks into a list of channels, or into routes. Other tails stay as they are.
+    /// Fills the newest ticks into a list of channels or into routes, and marks silent query nodes. Other tails stay as they are.
     pub(super) fn add_channel_ticks(&self, tail: &mut v2::ReplyTail) {
         let answer = tail.catalog.as_mut().and_then(|catalog| catalog.answer.as_mut());
         let (Some(answer), Some(lead)) = (answer, &self.lead) else { return };
@@ -112,6 +128,15 @@ impl Node {
             Answer::ListChannels(list) => list.channels.iter_mut().collect(),
             Answer::GetRoutes(routes) => {
                 routes.channels.iter_mut().filter_map(|it| it.status.as_mut()).collect()
+            }
+            Answer::ListQueryNodes(list) => {
+                for node in &mut list.nodes {
+                    node.silent = self.state.participant(ParticipantId(node.participant)).is_some_and(|it| {
+                        let silence = lead.silence(LeaseId(it.lease), self.now.time);
+                        silence.as_millis() as u64 > it.ttl_ms * MISSED_HEARTBEATS / HEARTBEATS_OF_QUERY_NODE
+                    });
+                }
+                return;
             }
             _ => return,
         };
@@ -151,6 +176,27 @@ impl Node {
         }
         reply
     }
+}
+
+/// The ticks of a writer's collections that are ahead of the tick of all proxies, in the order of the collections.
+fn collection_ticks(
+    ticks: &Ticks,
+    state: &State,
+    channels: &[v2::ChannelProgress],
+    now: Timestamp,
+) -> Vec<v2::CollectionTick> {
+    if !state.catalog().profiles.has_limited_proxies() {
+        return Vec::new();
+    }
+
+    let mut collections = BTreeSet::new();
+    collections.extend(channels.iter().filter_map(|it| Some(it.ownership?.collection)));
+    let ahead = collections.into_iter().filter_map(|collection| {
+        let tick = ticks.of_collection(state, CollectionId(collection), now)?;
+        mark::reach(CodePath::CollectionTickAhead);
+        Some(message!(v2::CollectionTick { collection: collection, tick: tick }))
+    });
+    ahead.collect()
 }
 
 /// Refuses what a participant cannot say in its role. `has_joined`: it is a writer that takes channels.

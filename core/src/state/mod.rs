@@ -35,10 +35,11 @@ mod store;
 mod tests;
 mod txn;
 
+pub use crate::selector::label_filter;
 pub use access::{Access, NOBODY, ROOT};
 pub(crate) use catalog::participant_removed;
 pub(crate) use feature::Timers;
-pub use jobs::{JobFacts, StopCause, TaskFacts, label_filter};
+pub use jobs::{JobFacts, StopCause, TaskFacts};
 pub use keys::KeyStatus;
 pub(crate) use machine::missing_value;
 pub use machine::{
@@ -227,6 +228,10 @@ records::kinds! {
         Readiness(TaskKey) = "readiness": v2::TaskReadiness;
         /// `volumes/<job>/<number>/<directory>/<name>`
         Volume((TaskKey, u64, String)) = "volumes": v2::Volume;
+        /// `participant-profiles/<participant>`
+        ParticipantProfile(ParticipantId) = "participant-profiles": v2::ParticipantProfile;
+        /// `reconciliation/`
+        Reconciliation(()) = "reconciliation": v2::Reconciliation;
     }
 }
 

@@ -39,7 +39,7 @@ const STORIES: [(&str, &str); 16] = [
         place tick:1 remove-participant read-feed"),
     ("channels-and-places", "configure-ticks create-collection join join:1 tend-catalog load place-segments assign seal +clock \
         participant-heartbeat report-channel report-channel report-copies get-routes replace-segments report-copies report-copies \
-        forget-garbage describe drain-query-node place-segments delete-segment release place-segments"),
+        forget-garbage describe drain-query-node place-segments delete-segment register-segment release place-segments"),
     ("images-and-migration", "register apply-image report place name-level apply-image:2 place place report:3 report apply-image:4 \
         register-worker create-source update-source relay start-task worker-heartbeat control-task:1 update-task \
         register-worker:1 transfer-source:2 rebalance enable-source list-sources list-workers delete-source:2 leave-worker:1 \

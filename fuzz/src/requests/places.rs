@@ -19,7 +19,9 @@ pub(super) const KINDS: &[KindV2] = &[
     }),
 
     ("load", |_, it| {
-        message!(v2::LoadRequest { collection: it.name(), replicas: it.among([1, 2]), tenant: it.among(["", "a"]).into() }).into()
+        let mut load = message!(v2::LoadRequest { collection: it.name(), replicas: it.among([1, 2]), tenant: it.among(["", "a"]).into() });
+        (load.spread, load.load_timeout_ms) = if it.flag() { ("zone".into(), 1_000) } else { Default::default() };
+        load.into()
     }),
     ("release", |_, it| message!(v2::ReleaseRequest { collection: it.name() }).into()),
     ("report-copies", |state, it| report_copies(state, it).into()),
@@ -34,6 +36,9 @@ pub(super) const KINDS: &[KindV2] = &[
         message!(v2::ReplaceSegmentsRequest { segments: segments, rows: 1, location: state.index().to_string() }).into()
     }),
     ("delete-segment", |state, it| message!(v2::DeleteSegmentRequest { id: it.of(flushed(state).into_iter()).unwrap_or(1) }).into()),
+    ("register-segment", |state, it| {
+        message!(v2::RegisterSegmentRequest { collection: it.name(), rows: 1, location: state.index().to_string() }).into()
+    }),
     ("forget-garbage", |state, _| {
         let garbage = answer(state, v2::ListGarbageRequest::default()).unwrap_or_default().garbage;
         message!(v2::ForgetGarbageRequest { segments: garbage.iter().map(|it| it.segment).collect() }).into()
@@ -65,12 +70,22 @@ fn query_node(state: &State, variant: &mut Variant) -> u64 {
 fn join(variant: &mut Variant) -> v2::JoinRequest {
     let role = variant.among([Role::Writer, Role::QueryNode, Role::Proxy]);
     let memory_bytes = if role == Role::QueryNode { variant.among([1 << 20, 8, u64::MAX]) } else { 0 };
-    message!(v2::JoinRequest {
+    let mut request = message!(v2::JoinRequest {
         role: role.into(),
         name: variant.name(),
         ttl_ms: 60_000,
         memory_bytes: memory_bytes
-    })
+    });
+
+    match (role, variant.flag()) {
+        (Role::QueryNode, true) => {
+            request.identity = variant.name();
+            request.labels.push(pb::Pair { name: "zone".into(), value: variant.name() });
+        }
+        (Role::Proxy, true) => request.collections.push(variant.name()),
+        _ => {}
+    }
+    request
 }
 
 /// The owner of a channel has read a row of each segment, and has stored those that it was told to.
@@ -92,11 +107,15 @@ fn report_channel(state: &State, variant: &mut Variant) -> v2::ReportChannelRequ
     })
 }
 
-/// A query node says of all its copies that they are loaded, and that they are released.
+/// A query node says of all its copies that they are loaded or have failed, and that they are released.
 fn report_copies(state: &State, variant: &mut Variant) -> v2::ReportCopiesRequest {
     let participant = query_node(state, variant);
     let memory_bytes = variant.among([0, 1, u64::MAX]);
     let mut request = message!(v2::ReportCopiesRequest { participant: participant });
+    let fails = variant.flag();
+    if variant.flag() {
+        request.cached = flushed(state);
+    }
 
     let list = pb::ListRequest { prefix: "/_frame/places/".into(), ..Default::default() };
     let Some(Reply::List(records)) = read(state, list) else { return request };
@@ -104,7 +123,11 @@ fn report_copies(state: &State, variant: &mut Variant) -> v2::ReportCopiesReques
         let place: v2::Place = prost::Message::decode(record.value).expect("it is a record");
         for copy in place.copies.iter().filter(|copy| copy.node == participant) {
             let key = message!(v2::CopyKey { segment: place.segment, epoch: copy.epoch });
-            request.loaded.push(message!(v2::LoadedCopy { copy: Some(key), memory_bytes: memory_bytes }));
+            if fails {
+                request.failed.push(message!(v2::FailedCopy { copy: Some(key), reason: "no file".into() }));
+            } else {
+                request.loaded.push(message!(v2::LoadedCopy { copy: Some(key), memory_bytes: memory_bytes }));
+            }
             request.released.push(key);
         }
     }

@@ -107,6 +107,23 @@ impl CallV2 for v2::ReplaceSegmentsRequest {
     }
 }
 
+impl CallV2 for v2::RegisterSegmentRequest {
+    type Reply = v1::Segment;
+
+    fn reply(reply: Reply) -> Option<Self::Reply> {
+        v2::ReplaceSegmentsRequest::reply(reply)
+    }
+}
+
+impl v2::ParticipantHeartbeatReply {
+    /// The tick below which no more rows of a collection will arrive. A new leader may report a lower one.
+    #[must_use]
+    pub fn tick_of(&self, collection: u64) -> u64 {
+        let own = self.ticks.binary_search_by_key(&collection, |it| it.collection);
+        own.map_or(self.proxies_tick, |at| self.ticks[at].tick)
+    }
+}
+
 impl CallV2 for v2::ParticipantHeartbeatRequest {
     type Reply = v2::ParticipantHeartbeatReply;
 

@@ -26,7 +26,8 @@ impl Request {
             Some(Body::Heartbeat(request)) => Some(request.released.unwrap_or_default().into()),
             Some(Body::WorkerHeartbeat(request)) => Some(request.released.unwrap_or_default().into()),
             Some(Body::Join(request)) => {
-                (request.role() == v1::ParticipantRole::Proxy).then(|| request.registration().into())
+                let is_plain = request.role() == v1::ParticipantRole::Proxy && request.collections.is_empty();
+                is_plain.then(|| request.registration().into())
             }
             Some(Body::ParticipantHeartbeat(v2::ParticipantHeartbeatRequest {
                 participant,

@@ -10,25 +10,12 @@ use crate::promise::Promise;
 #[non_exhaustive]
 pub enum KnownFault {
     ChangeIgnoresAfter,
-    LoadingCountsAsLoaded,
-    SecondCopiesCrowdOutFirst,
-    ReplicasOnOneMachine,
-    NodeThatCannotLoad,
-    TenantsGetTheSameNodes,
-    ReportBeyondCapacity,
 }
 
 impl KnownFault {
     /// Each fault with its name, and the promise that it breaks.
-    const TABLE: &[(Self, &str, Promise)] = &[
-        (Self::ChangeIgnoresAfter, "change-ignores-after", Promise::AfterKept),
-        (Self::LoadingCountsAsLoaded, "loading-counts-as-loaded", Promise::SummaryTrue),
-        (Self::SecondCopiesCrowdOutFirst, "second-copies-crowd-out-first", Promise::ReplicaPlaced),
-        (Self::ReplicasOnOneMachine, "replicas-on-one-machine", Promise::ReplicaPlaced),
-        (Self::NodeThatCannotLoad, "node-that-cannot-load", Promise::ReplicaPlaced),
-        (Self::TenantsGetTheSameNodes, "tenants-get-the-same-nodes", Promise::ReplicaPlaced),
-        (Self::ReportBeyondCapacity, "report-beyond-capacity", Promise::SegmentFull),
-    ];
+    const TABLE: &[(Self, &str, Promise)] =
+        &[(Self::ChangeIgnoresAfter, "change-ignores-after", Promise::AfterKept)];
 
     /// All known faults.
     pub fn all() -> impl Iterator<Item = Self> {

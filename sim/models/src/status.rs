@@ -100,6 +100,12 @@ pub(crate) enum Accepted<'a> {
     },
     /// A user seals segments, or a query node reports their memory.
     Seal,
+    /// The masters assign segments.
+    PlaceSegments,
+    /// A query node reports on its replicas.
+    ReportCopies(&'a v2::ReportCopiesRequest),
+    /// An operator removes or drains a participant, or a process joins, which may take over an identity.
+    Dismiss,
 }
 
 pub(crate) struct ExecutorStatus<'a> {
@@ -172,6 +178,7 @@ pub(crate) enum CatalogChange {
     TenantNodes(String, Option<v2::TenantNodes>),
     Writer(ParticipantId, Option<v2::Writer>),
     QueryNode(ParticipantId, Option<v2::QueryNode>),
+    Profile(ParticipantId, Option<v2::ParticipantProfile>),
 }
 
 impl<'a> Commit<'a> {
@@ -285,8 +292,11 @@ impl<'a> Accepted<'a> {
                         read_below: report.tick,
                     }
                 }
+                RequestV2::ReportCopies(report) => Self::ReportCopies(report),
+                RequestV2::Join(_) | RequestV2::DrainQueryNode(_) => Self::Dismiss,
                 _ => return None,
             },
+            LogCommand::PlaceSegments => Self::PlaceSegments,
 
             LogCommand::Put { key, .. } | LogCommand::CompareAndSet { key, .. } => {
                 Self::Write { key: Some(key) }
@@ -316,6 +326,7 @@ impl<'a> Accepted<'a> {
                 channel: (CollectionId(report.collection), report.channel),
                 read_below: report.read_below,
             },
+            (Request::RemoveParticipant(remove), _) if !remove.stopped => Self::Dismiss,
             (Request::SealSegments(_) | Request::ReportStatistics(_), _) => Self::Seal,
             _ => return None,
         })
@@ -414,6 +425,7 @@ impl CatalogChange {
             }
             RecordId::TenantNodes(ref tenant) => Self::TenantNodes(tenant.clone(), get(state, key)),
             RecordId::Writer(id) => Self::Writer(id, get(state, key)),
+            RecordId::ParticipantProfile(id) => Self::Profile(id, get(state, key)),
             RecordId::QueryNode(id) => Self::QueryNode(id, get(state, key)),
             _ => return None,
         })

@@ -216,7 +216,8 @@ fn takes_room(command: &LogCommand) -> bool {
         | LogCommand::ApplyJob { .. }
         | LogCommand::Skip { .. } => true,
         LogCommand::CatalogV2 { request, .. } => {
-            matches!(request.body, Some(quorate_proto::v2::request::Body::Load(_)))
+            use quorate_proto::v2::request::Body::{Load, RegisterSegment};
+            matches!(request.body, Some(Load(_) | RegisterSegment(_)))
         }
         LogCommand::Jobs { request } => match &request.body {
             Some(Ask::ControlJob(it)) => it.action() == pb::JobAction::Run,

@@ -16,11 +16,15 @@ use crate::{
         reading::{brief, refusal, request_id},
     },
     plan::{MessageKind, Settings},
-    workloads::{actions::ActionRequest, invalid_requests, stateful_jobs, vector_store::Turn},
+    workloads::{
+        actions::ActionRequest,
+        invalid_requests, stateful_jobs,
+        vector_store::{Turn, needs_reconciler},
+    },
 };
 use bytes::Bytes;
 use quorate_core::{
-    level::{IDENTITY_LEVEL, V2_LEVEL},
+    level::{IDENTITY_LEVEL, RECONCILER_LEVEL, V2_LEVEL},
     types::{Index, Time},
 };
 use quorate_models::Observation;
@@ -349,6 +353,7 @@ impl World {
             let needs_v2 = client.v2_request.as_ref().is_some_and(needs_v2_request);
             let needed = match &client.v2_request {
                 Some(request) if needs_identity_request(request) => IDENTITY_LEVEL,
+                Some(request) if needs_reconciler(request) => RECONCILER_LEVEL,
                 _ if needs_v2 => V2_LEVEL,
                 _ => answers::level_needed(&busy.request),
             };

@@ -238,6 +238,9 @@ impl World {
         self.reported_hashes.clear();
         self.promised.clear();
         self.rows.lock().forget();
+        if start.heir.state.feature_level() < quorate_core::level::TIMESTAMPS_LEVEL {
+            self.rows.lock().restart_ids();
+        }
         // The operator has stopped them.
         *self.rows.participants() = Default::default();
         self.rows.migration().give_up();

@@ -243,12 +243,14 @@ def places(api: Api) -> None:
     (loading,) = api.call("/v2/participants/heartbeat", participant=node)["load"]
     api.call("/v2/query-nodes/report", participant=node, loaded=[{"copy": loading["copy"]}])
     api.call("/v2/segments/delete", id=compacted)
+    registered = api.call("/v2/segments/register", collection="films", rows="1", location="films/imported")["id"]
+    api.call("/v2/segments/delete", id=registered)
     api.call("/v2/query-nodes/drain", participant=node)
     api.call("/v2/collections/release", collection="films")
     for participant in (writer, node):
         api.call("participants/remove", id=participant)
-    wait_until("garbage", lambda: len(api.call("/v2/segments/list-garbage")["garbage"]) == 2)
-    api.call("/v2/segments/forget-garbage", segments=[segment, compacted])
+    wait_until("garbage", lambda: len(api.call("/v2/segments/list-garbage")["garbage"]) == 3)
+    api.call("/v2/segments/forget-garbage", segments=[segment, compacted, registered])
     api.call("collections/drop", name="films")
 
 

@@ -31,7 +31,7 @@ NEEDS = {
     "GetTenant ListTenants ReadFeed Has Describe DescribePartition GetSegment ListChannels GetTicks ListQueryNodes GetRoutes ListGarbage",
     "write collections": "CreateCollection DropCollection CreatePartition DropPartition AssignSegments ReportRows SealSegments Define Tick "
     "RegisterParticipant RemoveParticipant ReportStatistics CreateTenant DropTenant Join ParticipantHeartbeat ReportChannel ConfigureTicks "
-    "Load Release ReportCopies DrainQueryNode ReplaceSegments DeleteSegment ForgetGarbage",
+    "Load Release ReportCopies DrainQueryNode ReplaceSegments RegisterSegment DeleteSegment ForgetGarbage",
     "readwrite collections": "Flush",
     "write timestamps": "AllocateTimestamps AllocateIds",
     "read configuration": "GetConfiguration",
@@ -96,6 +96,7 @@ VALID: dict[str, dict[str, Any]] = {
     "ReportChannel": {"ownership": {"collection": 9, "epoch": 9}},
     "ConfigureTicks": {"settings": {"interval_ms": 50}},
     "ReplaceSegments": {"segments": [9], "rows": 1, "location": "x"},
+    "RegisterSegment": {"rows": 1, "location": "x"},
     "ForgetGarbage": {"segments": [9]},
     # It reads before it seals, so only a collection that exists shows that it needs both rights.
     "Flush": {"collection": "kept"},

@@ -63,6 +63,10 @@ pub(crate) fn change_v2(txn: &mut Txn<'_>, request: &v2::Request, now: Timestamp
             let segments = vec![places::replace(txn, request)?];
             return Ok(Body::ListSegments(pb::ListSegmentsReply { segments, more: false }));
         }
+        Some(RequestV2::RegisterSegment(request)) => {
+            let segments = vec![places::register(txn, request, now)?];
+            return Ok(Body::ListSegments(pb::ListSegmentsReply { segments, more: false }));
+        }
         Some(RequestV2::ConfigureTicks(request)) => ticks::configure(txn, request),
         Some(RequestV2::Load(request)) => places::load(txn, request)?,
         Some(RequestV2::Release(request)) => places::release(txn, request)?,

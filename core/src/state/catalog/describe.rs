@@ -25,6 +25,10 @@ impl Tables {
         Ok(message!(v2::Description {
             replicas: load.map_or(0, |load| load.replicas),
             tenant: load.map(|load| load.tenant.clone()).unwrap_or_default(),
+            required: load.map(|load| load.required.clone()).unwrap_or_default(),
+            spread: load.map(|load| load.spread.clone()).unwrap_or_default(),
+            load_timeout_ms: load.map_or(0, |load| load.load_timeout_ms),
+            is_changing: load.is_some_and(|load| load.scanned.is_some() || self.places.has_departures()),
             collection: Some(collection.clone()),
             partition: partition.and_then(|id| catalog.partitions.get(&id)).map(|it| it.as_ref().clone()),
             statistics: Some(statistics(self, CollectionId(collection.id), partition)),
@@ -59,7 +63,12 @@ fn statistics(tables: &Tables, collection: CollectionId, only: Option<PartitionI
 
     for id in partitions.filter(counts) {
         let Some(totals) = catalog.totals.get(&id) else { continue };
-        sums.served += tables.places.served(id);
+        let served = tables.places.served(id);
+        sums.served += served.segments;
+        sums.under_replicated += served.under_replicated;
+        sums.loaded_replicas += served.replicas;
+        sums.lacking += served.lacking;
+        sums.colocated += served.colocated;
         sums.rows = sums.rows.saturating_add(totals.rows);
         sums.stored_rows = sums.stored_rows.saturating_add(totals.stored_rows);
         sums.memory_bytes = sums.memory_bytes.saturating_add(totals.memory_bytes);

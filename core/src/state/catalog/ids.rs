@@ -2,8 +2,8 @@
 
 use super::{Tables, Txn};
 use crate::{
-    level::TIMESTAMPS_LEVEL,
-    limits::INHERITED_CLIENT_IDS,
+    level::{RESTORED_IDS_LEVEL, TIMESTAMPS_LEVEL},
+    limits::{INHERITED_CLIENT_IDS, INHERITED_INDEXES},
     refuse::exhausted,
     state::{feature::Outcome, records::Record},
 };
@@ -27,7 +27,9 @@ impl Record for pb::IdBound {
 
 /// Gives out the next ids.
 pub(crate) fn allocate(txn: &mut Txn<'_>, count: u32) -> Outcome {
-    let first = txn.tables().ids.next.max(1);
+    // A restore of a state from before the level of ids had no record in which to skip them. It did skip log indexes.
+    let restores = if txn.level() >= RESTORED_IDS_LEVEL { txn.index.0 / INHERITED_INDEXES } else { 0 };
+    let first = txn.tables().ids.next.max(restores.saturating_mul(INHERITED_CLIENT_IDS)).max(1);
     let next = first.checked_add(u64::from(count)).filter(|next| *next <= END);
     let next =
         next.ok_or_else(|| exhausted(format!("{first} is the next id: fewer than {count} are left")))?;

@@ -13,6 +13,7 @@ mod participants;
 mod partition;
 mod permissions;
 mod places;
+mod profiles;
 mod query;
 mod report;
 mod segment;
@@ -36,7 +37,7 @@ use super::{
 };
 use crate::{
     command::{LogCommand, Purpose},
-    level::{COMPLETE_SEARCH_LEVEL, TICKS_LEVEL, TIMESTAMPS_LEVEL, V2_LEVEL},
+    level::{RECONCILER_LEVEL, TICKS_LEVEL, TIMESTAMPS_LEVEL, V2_LEVEL},
     query::Query,
     refuse::precondition,
     types::{ClusterTime, ParticipantId, Timestamp},
@@ -57,6 +58,8 @@ pub(crate) struct Tables {
     pub(crate) channels: channels::Table,
     /// The segments of query nodes.
     pub(crate) places: places::Table,
+    /// What query nodes and proxies have said about themselves.
+    pub(crate) profiles: profiles::Table,
     /// What an operator has set; see [`tick_settings`](Self::tick_settings).
     set_ticks: v2::TickSettings,
     pub(crate) tenants: tenants::Table,
@@ -94,6 +97,7 @@ impl Feature for Tables {
                 channels::balance(txn);
                 statistics::forget_departed(txn);
             }
+            LogCommand::PlaceSegments if txn.level() >= RECONCILER_LEVEL => places::reconcile(txn),
             LogCommand::PlaceSegments => places::search(txn),
             other => not_mine(&other),
         }
@@ -144,8 +148,13 @@ impl Feature for Tables {
                 let is_due = channels::is_due(&self.channels) || !self.catalog.departed.is_empty();
                 is_due.then_some(LogCommand::TendCatalog)
             });
+            let time = timers.time;
             timers.poll(Purpose::PlaceSegments, || {
-                places::is_due(&self.places).then_some(LogCommand::PlaceSegments)
+                let is_due = match view.level >= RECONCILER_LEVEL {
+                    true => places::has_work(&self.places, time),
+                    false => places::is_due(&self.places),
+                };
+                is_due.then_some(LogCommand::PlaceSegments)
             });
         }
         timers.poll(Purpose::CleanCatalog, || self.catalog.has_dropped().then_some(LogCommand::CleanCatalog));
@@ -171,6 +180,26 @@ impl Feature for Tables {
                     "{collections} collections need feature level {TIMESTAMPS_LEVEL}, and would be lost at level {level}: drop them first"
                 )
             }));
+        }
+
+        let of_reconciler_level = [
+            (
+                self.places.loads_with_options(),
+                "loads with selectors, a spread or a timeout",
+                "load without those",
+            ),
+            (
+                self.profiles.with_options(&self.participants),
+                "labels, identities and proxies' collections",
+                "stop those participants",
+            ),
+        ];
+        if let Some((count, what, remedy)) =
+            of_reconciler_level.into_iter().find(|(count, ..)| *count > 0 && level < RECONCILER_LEVEL)
+        {
+            return Some(precondition(format!(
+                "{what} need feature level {RECONCILER_LEVEL}, and level {level} would lose {count}: {remedy} first"
+            )));
         }
 
         let [query_nodes, loads, _] = self.places.counts();
@@ -206,13 +235,17 @@ impl Feature for Tables {
         if level == TICKS_LEVEL {
             feeds::begin(&mut txn.with(self));
         }
+        if level == RECONCILER_LEVEL {
+            places::start_reconciler(&mut txn.with(self));
+        }
     }
 
     fn leave_level(&mut self, txn: &mut ApplyTxn<'_>, level: u32) {
         let txn = &mut txn.with(self);
 
-        if level == COMPLETE_SEARCH_LEVEL {
-            places::forget_position(txn);
+        if level == RECONCILER_LEVEL {
+            places::stop_reconciler(txn);
+            profiles::forget(txn);
         }
         if level == V2_LEVEL {
             channels::forget(txn);

@@ -1,6 +1,6 @@
 //! The processes of a vector database: proxies, writers and query nodes. Each holds a lease, and is removed when that ends.
 
-use super::{Tables, Txn, channels, places, ticks::advance};
+use super::{Tables, Txn, channels, places, profiles, ticks::advance};
 use crate::{
     limits::{PARTICIPANT_GRACE_SHARE, PARTICIPANTS},
     refuse::{exhausted, not_found},
@@ -118,13 +118,23 @@ pub(crate) fn register(txn: &mut Txn<'_>, request: pb::RegisterParticipantReques
 
 /// Like [`register`], for a process that takes its work from the masters.
 pub(crate) fn join(txn: &mut Txn<'_>, request: &v2::JoinRequest, at: Timestamp) -> Outcome {
+    let predecessor = places::predecessor(txn.tables(), request)?;
     let reply = register(txn, request.registration(), at)?;
 
     let id = ParticipantId(txn.index.0);
     match request.role() {
         Role::Writer => channels::enlist(txn, id),
-        Role::QueryNode => places::enlist(txn, id, request.memory_bytes),
+        Role::QueryNode => {
+            profiles::record(txn, id, request);
+            places::enlist(txn, id, request.memory_bytes);
+        }
+        Role::Proxy if !request.collections.is_empty() => profiles::record(txn, id, request),
         Role::Proxy | Role::Unspecified => {}
+    }
+
+    if let Some(predecessor) = predecessor {
+        dismiss(txn, predecessor);
+        places::succeed(txn, predecessor, id);
     }
     Ok(reply)
 }
@@ -132,7 +142,12 @@ pub(crate) fn join(txn: &mut Txn<'_>, request: &v2::JoinRequest, at: Timestamp) 
 /// Deletes a participant whose process has stopped, or whose lease has ended.
 pub(crate) fn delete(txn: &mut Txn<'_>, id: ParticipantId) {
     channels::lose(txn, id);
+    places::await_return(txn, id);
     places::discharge(txn, id);
+    // The profile of a query node stays for as long as the node has replicas.
+    if txn.tables().places.node(id).is_none() {
+        profiles::delete(txn, id);
+    }
     txn.delete::<pb::Participant>(&id);
 }
 

@@ -73,6 +73,9 @@ fn audit_request_v2(request: &RequestV2) -> Option<String> {
             format!("{} query node {}", if it.undo { "open" } else { "drain" }, it.participant)
         }
         RequestV2::ReplaceSegments(it) => format!("replace segments {:?}", it.segments),
+        RequestV2::RegisterSegment(it) => {
+            format!("register {:?} as a segment of {}", it.location, it.collection)
+        }
         RequestV2::DeleteSegment(it) => format!("delete segment {}", it.id),
         _ => return None,
     })

@@ -12,13 +12,13 @@ use super::{
     table::{Segment, Table},
 };
 use crate::{
-    level::V2_LEVEL,
+    level::{RECONCILER_LEVEL, V2_LEVEL},
     limits::{
         REPORTED_SEGMENTS, SEALED_AT_ONCE, SEALED_PERCENT, SEGMENT_AGE_MS, SEGMENT_IDLE_MS,
         SEGMENT_IDLE_SHARE, piece,
     },
     mark::{self, CodePath},
-    refuse::precondition,
+    refuse::{invalid, precondition},
     state::feature::Outcome,
     types::{CollectionId, SegmentId, Timestamp},
 };
@@ -42,7 +42,8 @@ pub(crate) fn report(txn: &mut Txn<'_>, request: &pb::ReportRowsRequest, at: Tim
         )));
     }
 
-    let reply = move_on(txn, request, &Extras { locations: BTreeMap::new(), up_to: u64::MAX }, at)?;
+    let extras = Extras { locations: BTreeMap::new(), up_to: u64::MAX, collection_tick: 0 };
+    let reply = move_on(txn, request, &extras, at)?;
     if let Some(channel) = txn.tables().channels.heard_again(key, txn.index) {
         txn.put(&key, channel);
     }
@@ -55,6 +56,8 @@ pub(crate) struct Extras<'a> {
     pub(crate) locations: BTreeMap<u64, &'a str>,
     /// It is about no segment with a higher id.
     pub(crate) up_to: u64,
+    /// The tick of the collection's own proxies, if the leader has added it.
+    pub(crate) collection_tick: u64,
 }
 
 /// Takes a writer's word that it has read a channel up to a timestamp, and moves segments on: from growing to sealed, to
@@ -62,12 +65,12 @@ pub(crate) struct Extras<'a> {
 pub(crate) fn move_on(
     txn: &mut Txn<'_>,
     request: &pb::ReportRowsRequest,
-    Extras { locations, up_to }: &Extras<'_>,
+    Extras { locations, up_to, collection_tick }: &Extras<'_>,
     at: Timestamp,
 ) -> Result<pb::ReportRowsReply, pb::Refusal> {
     let catalog = &txn.tables().catalog;
     let segment_rows = catalog.collection(request.collection)?.segment_rows;
-    let read_below = request.read_below.min(written_below(txn, at));
+    let read_below = request.read_below.min(written_below(txn, at).max(*collection_tick));
     let rows: BTreeMap<u64, u64> = request.segments.iter().map(|it| (it.segment, it.rows)).collect();
     let flushed: BTreeSet<u64> = request.flushed.iter().copied().collect();
 
@@ -80,6 +83,9 @@ pub(crate) fn move_on(
     let checks_rows = txn.level() >= V2_LEVEL;
     if checks_rows {
         open.iter().filter(|it| flushed.contains(&it.id)).try_for_each(|it| require_whole(it, &rows))?;
+    }
+    if txn.level() >= RECONCILER_LEVEL {
+        open.iter().try_for_each(|it| require_possible(it, &rows, segment_rows))?;
     }
 
     'segments: for old in open {
@@ -140,6 +146,19 @@ fn require_whole(segment: &Segment, rows: &BTreeMap<u64, u64>) -> Result<(), pb:
         Some(&read) if read < segment.rows => Err(precondition(format!(
             "segment {} has {} rows, and is said to be stored with {read}: read the row log on, and store it when an answer names it",
             segment.id, segment.rows
+        ))),
+        Some(_) | None => Ok(()),
+    }
+}
+
+/// Refuses a row count that a segment cannot have. It could not be corrected later, because counts only grow.
+fn require_possible(segment: &Segment, rows: &BTreeMap<u64, u64>, capacity: u64) -> Result<(), pb::Refusal> {
+    // After a restore, only the old cluster knew how many rows were reserved.
+    let most = segment.facts.reserved.map_or(u64::MAX, |reserved| reserved.max(capacity).max(segment.rows));
+    match rows.get(&segment.id) {
+        Some(&read) if read > most => Err(invalid(format!(
+            "segments: {} has {read} rows: it holds at most {most}; a proxy has written without a reservation, or rows are counted twice",
+            segment.id
         ))),
         Some(_) | None => Ok(()),
     }

@@ -50,7 +50,6 @@ mod waiting;
 pub(crate) use facts::{Job, JobVersion, Task};
 pub use facts::{JobFacts, StopCause, TaskFacts};
 pub(crate) use tables::Tables;
-pub use tables::demand::label_filter;
 
 use super::{
     RecordId,

@@ -514,17 +514,24 @@ impl State {
         Timestamp::at_ms(self.tables.catalog.timestamps.released.until_ms)
     }
 
-    /// How many segments have fewer copies on query nodes than they should, and how many are garbage.
+    /// How many segments have fewer replicas than they should, and how many are garbage. A replica of a segment in the
+    /// routes counts only when it is loaded.
     #[must_use]
     pub fn unsettled_segments(&self) -> (usize, usize) {
         let places = &self.tables.catalog.places;
-        (places.lacking(), places.counts()[2])
+        (places.unsettled(), places.counts()[2])
     }
 
     /// How many segments of loaded collections neither a writer nor a query node serves. Reads wait for them.
     #[must_use]
     pub fn unserved_segments(&self) -> u64 {
         self.tables.catalog.places.unserved()
+    }
+
+    /// The query nodes, as `QueryNodes.List` returns them.
+    #[must_use]
+    pub fn query_nodes(&self) -> v2::ListQueryNodesReply {
+        self.tables.catalog.list_query_nodes()
     }
 
     /// The tables of the catalog, for what a leader adds to them from its memory.

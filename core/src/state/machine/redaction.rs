@@ -90,6 +90,7 @@ fn redacted(rights: &Rights<'_>, kind: &RecordId, value: &[u8]) -> Option<Bytes>
         K::Executor(_) => edited(value, |it: &mut pb::Executor| redact(&mut it.unable_message)),
         K::Readiness(_) => edited(value, |it: &mut v2::TaskReadiness| redact(&mut it.failure)),
         K::Volume(_) => edited(value, |it: &mut v2::Volume| redact(&mut it.failure)),
+        K::ParticipantProfile(_) => edited(value, |it: &mut v2::ParticipantProfile| redact(&mut it.failure)),
         K::Source(_) => edited(value, migration::redaction::source),
         K::Subtask(_) => edited(value, migration::redaction::subtask),
         K::Worker(_) => edited(value, migration::redaction::worker),
@@ -111,7 +112,8 @@ fn redacted(rights: &Rights<'_>, kind: &RecordId, value: &[u8]) -> Option<Bytes>
         | K::Reservation(_) | K::Resource(_) | K::Restart(_) | K::Segment(_) | K::ServiceClaim(_)
         | K::SourceFence | K::Statistics(_) | K::Task(_) | K::Tenant(_) | K::TenantNodes(_)
         | K::TickSettings(()) | K::Timestamps | K::VersionImage(_) | K::WorkerBound(_) | K::Writer(_)
-        | K::WriterLoss(()) | K::ExecutorIdentity(_) | K::Holdover(_) | K::StrandedResource(_) => {
+        | K::WriterLoss(()) | K::ExecutorIdentity(_) | K::Holdover(_) | K::StrandedResource(_)
+        | K::Reconciliation(()) => {
             Bytes::copy_from_slice(value)
         }
     })

@@ -202,3 +202,21 @@ fn a_replay_skips_entries_that_the_state_holds() {
     world.state.replay(&[raised]).unwrap();
     assert_eq!(world.state.index(), Index(world.index + 1));
 }
+
+#[test]
+fn ids_are_not_repeated_after_the_restore_of_a_state_from_before_their_level() {
+    use crate::level::{RESTORED_IDS_LEVEL, TIMESTAMPS_LEVEL};
+
+    let first_id = |world: &mut World| {
+        world.internal(Command::SetLevel { level: RESTORED_IDS_LEVEL });
+        let request = pb::AllocateIdsRequest { count: 10 };
+        match world.ask(request, channels::LATE) {
+            Body::AllocateIds(reply) => reply.first,
+            other => panic!("{other:?}"),
+        }
+    };
+
+    let mut restored = World::at_level(TIMESTAMPS_LEVEL - 1);
+    restored.restores();
+    assert!(first_id(&mut restored) >= first_id(&mut World::at_level(TIMESTAMPS_LEVEL - 1)) + 10);
+}

@@ -27,6 +27,7 @@ mod preemption;
 mod put_batches;
 mod queries;
 mod random;
+mod reconciler;
 mod safeguards;
 mod scaled_to_zero;
 mod sessions;

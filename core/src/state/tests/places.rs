@@ -6,7 +6,7 @@ use super::{
     channels::LATE,
 };
 use crate::{
-    level::{COMPLETE_SEARCH_LEVEL, V2_LEVEL},
+    level::{RECONCILER_LEVEL, V2_LEVEL},
     limits::HANDED_OVER_SEGMENTS,
     routes::Routes,
     types::ParticipantId,
@@ -179,7 +179,7 @@ fn segments_without_room_wait_until_a_node_reports_less_or_another_joins() {
     let (mut store, _) = Store::new(5);
     let small = store.world.join(QueryNode, 2 * FULL);
     store.world.added(load(1, ""));
-    assert_eq!(store.world.state.unsettled_segments(), (3, 0));
+    assert_eq!(store.world.state.unsettled_segments(), (5, 0));
     assert_eq!(store.world.state.unserved_segments(), 5);
 
     let mut report = store.report_of(small);
@@ -461,7 +461,7 @@ fn a_dropped_collection_becomes_garbage_and_a_downgrade_waits_for_all_that_it_wo
 #[test]
 fn a_missing_replica_is_placed_behind_any_number_of_segments_that_cannot_get_theirs() {
     for blocked in [1, 15, 16, 17, 40, 300] {
-        for level in [V2_LEVEL, COMPLETE_SEARCH_LEVEL] {
+        for level in [V2_LEVEL, RECONCILER_LEVEL] {
             let mut world = World::at_level(level);
             let collection = world.photos();
             world.join(Writer, 0);
@@ -480,11 +480,7 @@ fn a_missing_replica_is_placed_behind_any_number_of_segments_that_cannot_get_the
             store.world.added(message!(v2::DeleteSegmentRequest { id: ids[0] }));
             store.obey();
             let is_placed = store.routes().0[&ids[ids.len() - 1]].len() == 2;
-            assert_eq!(
-                is_placed,
-                level == COMPLETE_SEARCH_LEVEL || blocked < 16,
-                "{blocked} at level {level}"
-            );
+            assert_eq!(is_placed, level == RECONCILER_LEVEL || blocked < 16, "{blocked} at level {level}");
         }
     }
 }

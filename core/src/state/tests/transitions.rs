@@ -98,7 +98,7 @@ fn check_diagram(initial: &dyn Debug, edges: &[(String, &str)]) {
 }
 
 /// The lines outside the state machines that may look as if they set a state, with their files.
-const ALLOWED_WRITES: [(&str, &str); 8] = [
+const ALLOWED_WRITES: [(&str, &str); 9] = [
     // The effects of the executor's state machine.
     (
         "jobs/fleet/mod.rs",
@@ -111,6 +111,7 @@ const ALLOWED_WRITES: [(&str, &str); 8] = [
     ("jobs/tables/executors.rs", "removing,"),
     // These are not the records of a state machine.
     ("jobs/tables/executors.rs", "impl Record for v2::ExecutorAbsence {"),
+    ("catalog/places/usage.rs", "state,"),
     ("jobs/controller/family.rs", "state: job.state,"),
     ("catalog/participants.rs", "txn.put(&id, pb::Participant { removing: true, ..participant });"),
 ];

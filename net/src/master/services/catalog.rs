@@ -163,6 +163,7 @@ async fn next_description(
 impl Segments for Api {
     unary!(v2 get, v2::GetSegmentRequest);
     unary!(v2 replace, v2::ReplaceSegmentsRequest);
+    unary!(v2 register, v2::RegisterSegmentRequest);
     unary!(v2 delete, v2::DeleteSegmentRequest);
     unary!(v2 list_garbage, v2::ListGarbageRequest);
     unary!(v2 forget_garbage, v2::ForgetGarbageRequest);

@@ -1,10 +1,7 @@
 //! Lists and totals, which the masters keep up to date step by step, agree with a fresh count of the records.
 
 use super::{collections, partitions, records};
-use crate::{
-    judge::{Judge, Promise},
-    known::KnownFault,
-};
+use crate::judge::{Judge, Promise};
 use core::fmt::Debug;
 use quorate_core::{
     level::V2_LEVEL,
@@ -14,7 +11,12 @@ use quorate_core::{
 use quorate_proto::{
     message,
     v1::{self as pb, SegmentState, TaskState},
-    v2::{self, CopyState, PlaceStage, catalog_answer::Answer},
+    v2::{
+        self,
+        CopyState::{self, Away, Failed, Leaving, Loaded, Loading, Overdue, Queued, Releasing},
+        PlaceStage,
+        catalog_answer::Answer,
+    },
 };
 
 /// The size of the page of jobs that is checked.
@@ -84,47 +86,44 @@ fn check_job_list(judge: &mut Judge<'_>, state: &State) {
 }
 
 fn check_query_nodes(judge: &mut Judge<'_>, state: &State, places: &[v2::Place]) {
-    let status = |node: v2::QueryNode| {
-        let participant = state.participant(ParticipantId(node.participant)).filter(|_| !node.gone)?;
-        let mut status = message!(v2::QueryNodeStatus {
-            participant: node.participant,
-            name: participant.name.clone(),
-            address: participant.address.clone(),
-            memory_bytes: node.memory_bytes,
-            draining: node.draining,
-        });
+    let Some(Answer::ListQueryNodes(list)) = ask(state, v2::ListQueryNodesRequest::default()) else { return };
 
-        for place in places {
-            for replica in place.copies.iter().filter(|it| it.node == node.participant) {
-                status.used_bytes += place.memory_bytes;
-                status.segments += 1;
-                status.loading += u64::from(replica.state() == CopyState::Loading);
-            }
-        }
-        Some(status)
-    };
-    let mut nodes = Vec::from_iter(records(state, "query-nodes/").filter_map(status));
-    nodes.sort_by_key(|node| node.participant);
-
-    let stays = |it: &&v2::Copy| matches!(it.state(), CopyState::Loading | CopyState::Loaded);
-    let lacking = places.iter().filter(|it| it.copies.iter().filter(stays).count() < it.replicas as usize);
-    let counted = message!(v2::ListQueryNodesReply { nodes: nodes, lacking: lacking.count() as u64 });
-
-    let reported = ask(state, v2::ListQueryNodesRequest::default());
-    if let Some(Answer::ListQueryNodes(list)) = &reported {
-        let unloaded = places
+    let mut nodes: Vec<v2::QueryNode> = records(state, "query-nodes/").collect();
+    nodes.retain(|it| !it.gone || it.away_until_ms != 0);
+    nodes.sort_by_key(|it| (it.gone, it.participant));
+    let counted = nodes.iter().map(|node| {
+        let own = places
             .iter()
-            .filter(|it| it.copies.iter().filter(|it| serves(it)).count() < it.replicas as usize);
-        let first = unloaded.clone().next().map_or(0, |it| it.segment);
-        let unloaded = unloaded.count() as u64;
-        judge.check_known(KnownFault::LoadingCountsAsLoaded, list.lacking >= unloaded, || {
-            format!(
-                "segment {first} and {unloaded} in all lack loaded replicas, but the API counts only {}",
-                list.lacking
-            )
-        });
-    }
-    compare(judge, "the query nodes", &reported, &Some(Answer::ListQueryNodes(counted)));
+            .filter_map(|it| Some((it, it.copies.iter().find(|it| it.node == node.participant)?)));
+        let sum = |states: &[CopyState], amount: fn(&v2::Place) -> u64| {
+            own.clone()
+                .filter(|(_, it)| states.contains(&it.state()))
+                .map(|(it, _)| amount(it))
+                .fold(0, u64::wrapping_add)
+        };
+        let address = state.participant(ParticipantId(node.participant)).map_or("", |it| &it.address);
+        let sums = [
+            sum(&[Queued, Loading, Overdue, Loaded, Leaving, Releasing], |it| it.memory_bytes),
+            sum(&[Queued, Loading, Overdue, Loaded, Leaving, Releasing, Away], |_| 1),
+            sum(&[Queued, Loading, Overdue], |_| 1),
+            sum(&[Overdue, Failed], |_| 1),
+            sum(&[Loaded, Leaving], |_| 1),
+            sum(&[Loaded, Leaving], |it| (serving(it) == 1).into()),
+        ];
+        (node.participant, address, node.memory_bytes, node.draining, node.suspect_until_ms != 0, sums)
+    });
+    let reported = list.nodes.iter().chain(&list.away).map(|it| {
+        let sums = [it.used_bytes, it.segments, it.loading, it.failing, it.serving, it.last_replicas];
+        (it.participant, &*it.address, it.memory_bytes, it.draining, it.suspect, sums)
+    });
+    compare(judge, "the query nodes", &Vec::from_iter(reported), &Vec::from_iter(counted));
+
+    let lacking = places.iter().filter(|it| is_lacking(it));
+    let routed = places.iter().filter(|it| matches!(it.stage(), PlaceStage::Routed | PlaceStage::Replaced));
+    let short = routed.filter(|it| serving(it) < it.replicas.into());
+    let counted = [lacking.count(), short.clone().count(), short.filter(|it| serving(it) == 0).count()];
+    let reported = [list.lacking, list.under_replicated, list.unserved].map(|it| it as usize);
+    compare(judge, "the lacking, under-replicated and unserved segments", &reported, &counted);
 }
 
 fn check_garbage(judge: &mut Judge<'_>, state: &State, places: &[v2::Place]) {
@@ -168,10 +167,9 @@ fn check_totals(
     for only in all.iter().map(Some).chain([None]) {
         let counts = |id| only.map_or_else(|| all.iter().any(|it| it.id == id), |it| it.id == id);
         let own = Vec::from_iter(segments.iter().filter(|it| counts(it.partition)));
-        let is_served = |it: &&v2::Place| {
-            counts(it.partition) && it.stage() == PlaceStage::Routed && it.copies.iter().any(serves)
-        };
-        let counted = totals(&own, places.iter().filter(is_served).count());
+        let is_served =
+            |it: &&v2::Place| counts(it.partition) && it.stage() == PlaceStage::Routed && serving(it) > 0;
+        let counted = totals(&own, &Vec::from_iter(places.iter().filter(is_served)));
 
         let name = only.map(|it| it.name.clone()).unwrap_or_default();
         let what = format!("the rows and segments of {}/{name}", collection.name);
@@ -186,7 +184,7 @@ fn check_totals(
     }
 }
 
-fn totals(segments: &[&pb::Segment], served: usize) -> v2::Statistics {
+fn totals(segments: &[&pb::Segment], served: &[&v2::Place]) -> v2::Statistics {
     let in_state = |wanted| segments.iter().filter(move |it| it.state() == wanted);
     let unflushed = || segments.iter().filter(|it| it.state() != SegmentState::Flushed).map(|it| it.id);
 
@@ -199,10 +197,24 @@ fn totals(segments: &[&pb::Segment], served: usize) -> v2::Statistics {
         flushed: in_state(SegmentState::Flushed).count() as u64,
         oldest_unflushed: unflushed().min().unwrap_or(0),
         newest_unflushed: unflushed().max().unwrap_or(0),
-        served: served as u64,
+        served: served.len() as u64,
+        under_replicated: served.iter().filter(|it| serving(it) < it.replicas.into()).count() as u64,
+        loaded_replicas: served.iter().map(|it| serving(it)).sum(),
+        lacking: served.iter().filter(|it| is_lacking(it)).count() as u64,
+        colocated: served.iter().filter(|it| it.domains == 1 || it.hosts == 1).count() as u64,
     })
 }
 
-fn serves(replica: &v2::Copy) -> bool {
-    matches!(replica.state(), CopyState::Loaded | CopyState::Leaving)
+/// How many replicas of a segment serve reads.
+fn serving(place: &v2::Place) -> u64 {
+    place.copies.iter().filter(|it| matches!(it.state(), Loaded | Leaving)).count() as u64
+}
+
+fn is_lacking(place: &v2::Place) -> bool {
+    let count =
+        |states: &[CopyState]| place.copies.iter().filter(|it| states.contains(&it.state())).count() as u32;
+    match count(&[Queued, Loading, Loaded]) {
+        0 => place.replicas > 0,
+        staying => staying + count(&[Away]) < place.replicas,
+    }
 }

@@ -1,89 +1,147 @@
-//! Replicas are assigned so that every segment is served, and stays served when one host fails.
+//! If capacity allows, every segment is served, its replicas are in separate failure domains, tenants have separate nodes,
+//! and no node stays above its memory.
 
 use super::{
     Catalog,
     replicas::{serves, stays},
 };
-use crate::known::KnownFault;
-use core::time::Duration;
-use quorate_core::types::{ParticipantId, SegmentId};
-use quorate_proto::v2;
-use std::collections::{BTreeMap, BTreeSet};
+use quorate_core::{
+    limits::TROUBLED_REPLICAS,
+    types::{ParticipantId, SegmentId},
+};
+use quorate_proto::v2::{
+    self,
+    CopyState::{self, Away, Failed, Leaving, Loaded, Loading, Overdue, Queued, Releasing},
+};
+use std::collections::BTreeMap;
 
-/// Describes a risk that the masters could remove.
-type Finder = fn(&Catalog) -> Option<String>;
+pub(super) fn count(place: &v2::Place, state: CopyState) -> usize {
+    place.copies.iter().filter(|it| it.state() == state).count()
+}
 
-/// How long a query node may try to load a segment before another one is asked.
-const LOAD_TIME: Duration = Duration::from_secs(30);
+/// Whether so many nodes have failed to load a segment that no other is asked for now.
+pub(super) fn is_troubled(place: &v2::Place) -> bool {
+    count(place, Failed) + count(place, Overdue) >= TROUBLED_REPLICAS
+}
 
-/// Each risk, and how long it may last.
-pub(super) const RISKS: [(KnownFault, Finder, Duration); 4] = [
-    (KnownFault::SecondCopiesCrowdOutFirst, Catalog::crowded_out_segment, Duration::ZERO),
-    (KnownFault::ReplicasOnOneMachine, Catalog::segment_on_one_host, Duration::ZERO),
-    (KnownFault::NodeThatCannotLoad, Catalog::unfinished_load, LOAD_TIME),
-    (KnownFault::TenantsGetTheSameNodes, Catalog::shared_node, Duration::ZERO),
-];
+/// Whether a replica takes memory that its node has not been told to free.
+pub(super) fn is_kept(replica: &v2::Copy) -> bool {
+    !matches!(replica.state(), Releasing | Failed | Away)
+}
 
-fn nodes_of(place: &v2::Place) -> impl Iterator<Item = u64> {
-    place.copies.iter().filter(|it| stays(it)).map(|it| it.node)
+/// Whether a segment would be served as soon without one of its replicas.
+fn is_spare(place: &v2::Place, replica: &v2::Copy) -> bool {
+    let mut others = place.copies.iter().filter(|it| it.node != replica.node);
+    is_kept(replica) && others.any(|it| it.state() == Loaded || (stays(it) && !serves(replica)))
 }
 
 impl Catalog {
-    fn loaded_places(&self) -> impl Iterator<Item = &v2::Place> {
+    pub(super) fn loaded_places(&self) -> impl Iterator<Item = &v2::Place> {
         self.replicas.values().filter(|it| it.replicas > 0 && self.load_of(SegmentId(it.segment)).is_some())
     }
 
-    fn crowded_out_segment(&self) -> Option<String> {
-        self.loaded_places().filter(|it| it.copies.is_empty()).find_map(|unserved| {
-            let would_fit = |node: &&v2::QueryNode| {
-                let here =
-                    self.loaded_places().filter(|it| nodes_of(it).any(|other| other == node.participant));
-                let spare: u64 = here.filter(|it| nodes_of(it).count() > 1).map(|it| it.memory_bytes).sum();
-                let needed = self.used_bytes(node.participant, |_| true) - spare + unserved.memory_bytes;
-                spare > 0 && needed <= node.memory_bytes
-            };
-            let node = self.open_nodes().find(would_fit)?.participant;
+    /// Each replica on a node, with its segment.
+    pub(super) fn replicas_on(&self, node: u64) -> impl Iterator<Item = (&v2::Place, &v2::Copy)> {
+        self.replicas
+            .values()
+            .filter_map(move |place| Some((place, place.copies.iter().find(|it| it.node == node)?)))
+    }
+
+    /// How many replicas of a segment, except that on `without`, share a node's spread label, and how many its host.
+    pub(super) fn collisions(&self, place: &v2::Place, node: u64, without: u64) -> (usize, usize) {
+        let label = self.load_of(SegmentId(place.segment)).map_or("", |load| &load.spread);
+        let others = place.copies.iter().filter(|it| (stays(it) || it.state() == Away) && it.node != without);
+
+        let same_host = others.clone().filter(|it| self.host(it.node) == self.host(node)).count();
+        let same_label = others.filter(|it| self.label(it.node, label) == self.label(node, label)).count();
+        (if label.is_empty() { same_host } else { same_label }, same_host)
+    }
+
+    /// A risk that the masters could remove.
+    pub(super) fn avoidable_risk(&self) -> Option<String> {
+        let mut nodes = self.open_nodes();
+        (self.loaded_places().find_map(|place| self.crowded_out(place).or_else(|| self.badly_spread(place))))
+            .or_else(|| nodes.find_map(|node| self.overfull(node).or_else(|| self.neglected_queue(node))))
+            .or_else(|| self.shared_node())
+    }
+
+    fn crowded_out(&self, place: &v2::Place) -> Option<String> {
+        if place.copies.iter().any(stays) || is_troubled(place) {
+            return None;
+        }
+
+        let node = self.allowed_nodes(place).find(|node| {
+            let needed =
+                self.replicas_on(node.participant).filter(|(place, it)| is_kept(it) && !is_spare(place, it));
+            needed.fold(place.memory_bytes, |sum, (it, _)| sum.saturating_add(it.memory_bytes))
+                <= node.memory_bytes
+        })?;
+        Some(format!(
+            "segment {} has no replica, while query node {} holds spare ones",
+            place.segment, node.participant
+        ))
+    }
+
+    fn badly_spread(&self, place: &v2::Place) -> Option<String> {
+        let mut movable = place.copies.iter().filter(|it| stays(it) && !is_troubled(place));
+        movable.find_map(|from| {
+            let own = Some(self.collisions(place, from.node, from.node)).filter(|own| *own != (0, 0))?;
+            let to = self.trusted_candidates(place).find(|to| self.collisions(place, to.participant, from.node) < own)?;
             Some(format!(
-                "segment {} has no replica, while query node {node} holds second ones",
-                unserved.segment
+                "segment {} has replicas in one failure domain, although query node {} has memory for that of node {}",
+                place.segment, to.participant, from.node
             ))
         })
     }
 
-    fn segment_on_one_host(&self) -> Option<String> {
-        let host = |node| self.participants.get(&ParticipantId(node));
+    /// Only the last replica of a segment may keep a node above its memory, and only while no other node can take it.
+    fn overfull(&self, node: &v2::QueryNode) -> Option<String> {
+        let id = node.participant;
+        if self.used_bytes(id, is_kept) <= node.memory_bytes {
+            return None;
+        }
 
-        self.loaded_places().filter(|it| nodes_of(it).count() > 1).find_map(|place| {
-            let hosts = BTreeSet::from_iter(nodes_of(place).map(host));
-            let other = self
-                .candidates(place)
-                .find(|it| hosts.len() == 1 && !hosts.contains(&host(it.participant)))?;
-            Some(format!(
-                "segment {} has all its replicas on one host, although query node {} has memory for one",
-                place.segment, other.participant
-            ))
-        })
+        let must_move = self.used_bytes(id, stays) > node.memory_bytes;
+        let (place, _) = self.replicas_on(id).find(|(place, it)| match it.state() {
+            Loaded if must_move && !is_troubled(place) && self.candidates(place).next().is_some() => true,
+            Loaded | Leaving => is_spare(place, it),
+            _ => is_kept(it),
+        })?;
+        Some(format!("query node {id} is above its memory, and keeps segment {}", place.segment))
     }
 
-    fn unfinished_load(&self) -> Option<String> {
-        self.loaded_places().filter(|it| !it.copies.iter().any(serves)).find_map(|place| {
-            let (node, other) = (nodes_of(place).next()?, self.candidates(place).next()?.participant);
-            Some(format!(
-                "query node {node} does not load segment {}, and {other} is not tried",
-                place.segment
-            ))
-        })
+    /// A replica waits although its node is idle, or although its node is suspect and another one is not.
+    fn neglected_queue(&self, node: &v2::QueryNode) -> Option<String> {
+        let id = node.participant;
+        let is_idle = self.replicas_on(id).all(|(_, it)| !matches!(it.state(), Loading | Releasing));
+
+        let (place, _) = self.replicas_on(id).filter(|(_, it)| it.state() == Queued).find(|(place, _)| {
+            let has_rival = !is_troubled(place) && self.trusted_candidates(place).next().is_some();
+            is_idle || (node.suspect_until_ms != 0 && has_rival)
+        })?;
+        Some(format!("segment {} waits for query node {id} without a reason", place.segment))
     }
 
     fn shared_node(&self) -> Option<String> {
-        let tenants = BTreeSet::from_iter(self.loads.values().map(|load| &load.tenant));
         let mut users = BTreeMap::<u64, usize>::new();
-        for node in tenants.into_iter().filter_map(|it| self.tenant_nodes.get(it)).flat_map(|it| &it.nodes) {
+        for node in self.tenant_nodes.values().flat_map(|it| &it.nodes) {
             *users.entry(*node).or_default() += 1;
         }
 
-        let (shared, count) = users.iter().find(|(_, count)| **count > 1)?;
-        let unused = self.open_nodes().find(|it| !users.contains_key(&it.participant))?.participant;
-        Some(format!("{count} tenants share query node {shared}, while none uses query node {unused}"))
+        // A tenant with several replicas may share a node for the sake of its failure domain.
+        let is_free =
+            |name: &String| self.loads.values().all(|load| load.tenant != *name || load.replicas < 2);
+        let mut movable =
+            self.tenant_nodes.iter().filter(|(name, _)| is_free(name)).flat_map(|(_, it)| &it.nodes);
+        let shared = movable.find(|node| users[node] > 1 && self.is_open(**node))?;
+
+        let (count, memory_bytes) = (users[shared], self.query_nodes[&ParticipantId(*shared)].memory_bytes);
+        let mut rivals =
+            self.open_nodes().filter(|it| it.suspect_until_ms == 0 && it.memory_bytes >= memory_bytes);
+        let unused = rivals.find(|it| !users.contains_key(&it.participant))?;
+        Some(format!(
+            "{count} tenants share query node {shared}, while none uses query node {}",
+            unused.participant
+        ))
     }
 }

@@ -1,11 +1,17 @@
 //! A loaded segment gets its replicas if there is memory for them, and a replica moves only for a cause.
 
-use super::Catalog;
+use super::{
+    Catalog,
+    availability::{count, is_kept, is_troubled},
+};
 use crate::{
     judge::{Judge, Promise},
-    status::CatalogChange,
+    status::{Accepted, CatalogChange, Commit},
 };
-use quorate_core::types::{CollectionId, ParticipantId, SegmentId};
+use quorate_core::{
+    state::label_filter,
+    types::{CollectionId, ParticipantId, SegmentId},
+};
 use quorate_proto::{
     v1::SegmentState,
     v2::{self, CopyState},
@@ -26,7 +32,13 @@ pub(super) fn serves(replica: &v2::Copy) -> bool {
 
 /// Whether a replica is meant to stay on its node.
 pub(super) fn stays(replica: &v2::Copy) -> bool {
-    matches!(replica.state(), CopyState::Loading | CopyState::Loaded)
+    matches!(replica.state(), CopyState::Queued | CopyState::Loading | CopyState::Loaded)
+}
+
+/// Whether a node has a segment cached, or has loaded it so late that another replica may be surplus.
+fn offers(report: &v2::ReportCopiesRequest, segment: u64) -> bool {
+    report.cached.contains(&segment)
+        || report.loaded.iter().any(|it| it.copy.is_some_and(|it| it.segment == segment))
 }
 
 impl Catalog {
@@ -36,7 +48,7 @@ impl Catalog {
     }
 
     /// Whether a node may get and keep replicas.
-    fn is_open(&self, id: u64) -> bool {
+    pub(super) fn is_open(&self, id: u64) -> bool {
         self.live_node(id).is_some_and(|node| !node.draining)
     }
 
@@ -50,19 +62,47 @@ impl Catalog {
         self.replicas.values().filter(here).fold(0, |sum, place| sum.saturating_add(place.memory_bytes))
     }
 
+    pub(super) fn label(&self, node: u64, name: &str) -> &str {
+        let labels = self.profiles.get(&ParticipantId(node)).map_or(&[][..], |it| &it.labels);
+        labels.iter().find(|it| it.name == name).map_or("", |it| &it.value)
+    }
+
+    /// A node without an address has a host of its own.
+    pub(super) fn host(&self, node: u64) -> Result<&str, u64> {
+        let id = ParticipantId(node);
+        let host = self.participants.get(&id).or_else(|| Some(&self.profiles.get(&id)?.host));
+        host.map(String::as_str).filter(|host| !host.is_empty()).ok_or(node)
+    }
+
+    /// Whether the tenant and the selectors of a segment's collection admit a node.
+    fn is_allowed(&self, place: &v2::Place, node: u64) -> bool {
+        let Some(load) = self.loads.get(&CollectionId(place.collection)) else { return true };
+        let labels = self.profiles.get(&ParticipantId(node)).map_or(&[][..], |it| &it.labels);
+
+        (load.tenant.is_empty()
+            || self.tenant_nodes.get(&load.tenant).is_some_and(|it| it.nodes.contains(&node)))
+            && label_filter(&load.required).is_ok_and(|matches| matches(labels))
+    }
+
+    /// The nodes that could take another replica of a segment if they had the memory.
+    pub(super) fn allowed_nodes(&self, place: &v2::Place) -> impl Iterator<Item = &v2::QueryNode> {
+        self.open_nodes().filter(move |node| {
+            place.copies.iter().all(|it| it.node != node.participant)
+                && self.is_allowed(place, node.participant)
+        })
+    }
+
     /// The nodes that could take another replica of a segment.
     pub(super) fn candidates(&self, place: &v2::Place) -> impl Iterator<Item = &v2::QueryNode> {
-        let tenant = self.loads.get(&CollectionId(place.collection)).map_or("", |load| &load.tenant);
-        let is_allowed = move |node: u64| {
-            tenant.is_empty() || self.tenant_nodes.get(tenant).is_some_and(|it| it.nodes.contains(&node))
-        };
-
-        self.open_nodes().filter(move |node| {
-            is_allowed(node.participant)
-                && place.copies.iter().all(|it| it.node != node.participant)
-                && self.used_bytes(node.participant, |_| true).saturating_add(place.memory_bytes)
-                    <= node.memory_bytes
+        self.allowed_nodes(place).filter(move |node| {
+            let used = self.used_bytes(node.participant, |it| is_kept(it) || !self.has_reconciler);
+            used.saturating_add(place.memory_bytes) <= node.memory_bytes
         })
+    }
+
+    /// Those of them whose recent loads have not failed.
+    pub(super) fn trusted_candidates(&self, place: &v2::Place) -> impl Iterator<Item = &v2::QueryNode> {
+        self.candidates(place).filter(|node| node.suspect_until_ms == 0)
     }
 
     fn utilization(&self, node: &v2::QueryNode) -> f64 {
@@ -80,8 +120,8 @@ impl Catalog {
         self.loads.get(&collection).filter(|_| self.collections.contains_key(&collection))
     }
 
-    pub(super) fn check_replica_moves(&self, judge: &mut Judge<'_>, changes: &[CatalogChange]) {
-        let places = changes.iter().filter_map(|change| match change {
+    pub(super) fn check_replica_moves(&self, judge: &mut Judge<'_>, commit: &Commit<'_>) {
+        let places = commit.catalog.iter().filter_map(|change| match change {
             CatalogChange::Replicas(id, place) => Some((*id, place.as_ref())),
             _ => None,
         });
@@ -91,8 +131,11 @@ impl Catalog {
         for (id, after) in places {
             let Some((before, load)) = self.replicas.get(&id).zip(self.load_of(id)) else { continue };
             let serving = after.map_or(0, |after| self.serving(after));
-            let needed =
+            let mut needed =
                 self.serving(before).min(load.replicas).min(after.map_or(u32::MAX, |it| it.replicas));
+            if self.has_reconciler && before.copies.iter().any(|it| self.may_lack_memory(it.node, commit)) {
+                needed = needed.min(1);
+            }
             judge.check(Promise::ReplicaKept, serving >= needed, || {
                 format!("segment {id} is left with {serving} serving replicas, instead of {needed}")
             });
@@ -101,15 +144,52 @@ impl Catalog {
                 load.tenant.is_empty() && [before.replicas, after.replicas] == [load.replicas; 2]
             };
             if let Some(after) = after.filter(is_settled).filter(|_| is_only_change) {
-                self.check_evictions(judge, before, after);
+                self.check_evictions(judge, (before, after), commit);
             }
         }
     }
 
+    /// Whether a node is above its memory, or would be with what this log entry assigns to it.
+    fn may_lack_memory(&self, node: u64, commit: &Commit<'_>) -> bool {
+        let is_new = |place: &&v2::Place| {
+            let is_here = |place: &v2::Place| place.copies.iter().any(|it| it.node == node && is_kept(it));
+            is_here(place) && !self.replicas.get(&SegmentId(place.segment)).is_some_and(is_here)
+        };
+        let changed = commit.catalog.iter().filter_map(|change| match change {
+            CatalogChange::Replicas(_, place) => place.as_ref(),
+            _ => None,
+        });
+
+        let used = changed
+            .filter(is_new)
+            .map(|it| it.memory_bytes)
+            .fold(self.used_bytes(node, is_kept), u64::saturating_add);
+        self.live_node(node).is_some_and(|it| used > it.memory_bytes)
+    }
+
+    /// Whether a loaded replica has a reason to move that is not the balance.
+    fn must_move(&self, (before, after): (&v2::Place, &v2::Place), from: u64, commit: &Commit<'_>) -> bool {
+        let spreads =
+            |to: &v2::Copy| self.collisions(before, to.node, from) < self.collisions(before, from, from);
+        !self.is_allowed(before, from)
+            || self.may_lack_memory(from, commit)
+            || after
+                .copies
+                .iter()
+                .filter(|it| before.copies.iter().all(|old| old.node != it.node))
+                .any(spreads)
+            || matches!(commit.request, Some(Accepted::ReportCopies(report)) if offers(report, before.segment))
+            || count(before, CopyState::Loaded) > before.replicas as usize
+    }
+
     /// A healthy node loses a replica only to an emptier node.
-    fn check_evictions(&self, judge: &mut Judge<'_>, before: &v2::Place, after: &v2::Place) {
-        let is_evicted =
-            |old: &&v2::Copy| stays(old) && !after.copies.iter().any(|it| it.node == old.node && stays(it));
+    fn check_evictions(&self, judge: &mut Judge<'_>, places: (&v2::Place, &v2::Place), commit: &Commit<'_>) {
+        let (before, after) = places;
+        let is_evicted = |old: &&v2::Copy| {
+            let has_excuse =
+                self.has_reconciler && (!serves(old) || self.must_move(places, old.node, commit));
+            stays(old) && !has_excuse && !after.copies.iter().any(|it| it.node == old.node && stays(it))
+        };
         let emptiest = self.open_nodes().map(|node| self.utilization(node)).fold(f64::MAX, f64::min);
 
         for old in before.copies.iter().filter(is_evicted).filter(|old| self.is_open(old.node)) {
@@ -138,7 +218,9 @@ impl Catalog {
     /// A tenant that may use fewer query nodes than it should, although there are more.
     pub(super) fn short_tenant(&self) -> Option<String> {
         self.tenant_nodes.iter().find_map(|(name, set)| {
-            let open = set.nodes.iter().filter(|node| self.is_open(**node)).count();
+            let is_away =
+                |id| self.query_nodes.get(&ParticipantId(id)).is_some_and(|it| it.away_until_ms != 0);
+            let open = set.nodes.iter().filter(|node| self.is_open(**node) || is_away(**node)).count();
             let wanted = self.open_nodes().count().min(*self.tenant_sizes.get(name)? as usize);
             (open < wanted).then(|| format!("tenant {name} has {open} query nodes instead of {wanted}"))
         })
@@ -159,12 +241,17 @@ impl Catalog {
 
         self.replicas.values().find_map(|place| {
             let to = self
-                .candidates(place)
+                .trusted_candidates(place)
                 .min_by(|one, two| self.utilization(one).total_cmp(&self.utilization(two)))?;
             let (before, added) = (self.utilization(to), place.memory_bytes as f64 / to.memory_bytes as f64);
             let is_fuller = |from: &&v2::QueryNode| {
                 let share = self.utilization(from);
-                before < share * (BALANCED_SHARE - MARGIN) && before + added < share * (1.0 - MARGIN)
+                let id = from.participant;
+                let keeps_spread =
+                    self.collisions(place, to.participant, id) <= self.collisions(place, id, id);
+                (keeps_spread || !self.has_reconciler)
+                    && before < share * (BALANCED_SHARE - MARGIN)
+                    && before + added < share * (1.0 - MARGIN)
             };
 
             let from = place.copies.iter().filter_map(|it| self.live_node(it.node)).find(is_fuller)?;
@@ -185,9 +272,10 @@ impl Catalog {
             };
 
             let staying = Vec::from_iter(place.copies.iter().filter(|it| stays(it)));
-            if let Some(stranded) = staying.iter().find(|it| !self.is_open(it.node)) {
+            let is_barred = |node| self.has_reconciler && !self.is_allowed(place, node);
+            if let Some(stranded) = staying.iter().find(|it| !self.is_open(it.node) || is_barred(it.node)) {
                 return Some(format!(
-                    "segment {id} stays on query node {}, which is drained or gone",
+                    "segment {id} stays on query node {}, which is drained, gone or not in its pool",
                     stranded.node
                 ));
             }
@@ -199,7 +287,8 @@ impl Catalog {
                 ));
             }
 
-            let is_lacking = staying.len() < load.replicas as usize;
+            let away = if staying.is_empty() { 0 } else { count(place, CopyState::Away) };
+            let is_lacking = staying.len() + away < load.replicas as usize && !is_troubled(place);
             let node = self.candidates(place).next().filter(|_| is_lacking)?;
             Some(format!(
                 "segment {id} lacks a replica, although query node {} has memory for it",

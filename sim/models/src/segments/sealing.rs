@@ -3,7 +3,6 @@
 use super::Catalog;
 use crate::{
     judge::{Judge, Promise},
-    known::KnownFault,
     status::Accepted,
 };
 use quorate_core::types::{CollectionId, SegmentId, Timestamp};
@@ -54,8 +53,8 @@ impl Sealing {
         let Some(capacity) = catalog.collections.get(&collection).map(|it| it.segment_rows) else { return };
 
         // The replacement of an assigned writer may also store rows that were never acknowledged.
-        let is_possible = after.rows <= capacity || !catalog.writers.is_empty();
-        judge.check_known(KnownFault::ReportBeyondCapacity, is_possible, || {
+        let is_possible = after.rows <= capacity.max(before.rows) || !catalog.writers.is_empty();
+        judge.check(Promise::SegmentFull, is_possible || !catalog.has_reconciler, || {
             format!("segment {id} is listed with {} rows, but holds at most {capacity}", after.rows)
         });
 

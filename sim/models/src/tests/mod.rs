@@ -3,7 +3,7 @@
 
 mod segments;
 
-use crate::{Exit, KnownFault, Models, Observation, ProcessEvent, Promise, Scope, Settings, Verdicts};
+use crate::{Exit, Models, Observation, ProcessEvent, Promise, Scope, Settings, Verdicts};
 use core::time::Duration;
 use quorate_core::{
     command::{LogCommand, LogProposal, RequestId},
@@ -54,12 +54,7 @@ fn job() -> JobId {
 
 impl Cluster {
     fn new() -> Self {
-        Self::including(&[])
-    }
-
-    fn including(faults: &[KnownFault]) -> Self {
         let settings = Settings {
-            included: faults.to_vec(),
             masters: 3,
             master_heartbeat: Duration::from_millis(10),
             election_timeout: Duration::from_millis(100),

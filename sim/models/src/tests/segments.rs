@@ -1,8 +1,13 @@
-//! The known faults of segment assignment that seeds reach rarely or never.
+//! The promises of segment assignment, in histories where the masters act in time and in which they do not.
 
 use super::{Cluster, Reply};
-use crate::KnownFault;
-use quorate_core::{command::LogCommand, contract::LeaseTimes, limits::SEGMENT_BYTES, types::Timestamp};
+use crate::Promise;
+use quorate_core::{
+    command::LogCommand,
+    contract::LeaseTimes,
+    limits::{LOAD_TIMEOUT_MS, SEGMENT_BYTES},
+    types::Timestamp,
+};
 use quorate_proto::{message, v1 as pb, v2};
 
 const ANY_ID: pb::RequestId = pb::RequestId { session: 1, sequence: 1, lowest_open: 1 };
@@ -90,73 +95,71 @@ impl Cluster {
             tenant: tenant.to_owned(),
         }));
         self.commit(LogCommand::PlaceSegments);
-        self.wait(1_000);
     }
 }
 
-/// A history must pass while the fault is excluded, and break the fault's promise when it is included.
+/// A history leaves the masters something to do. They keep their promise if they do it, and break it if they only wait.
 #[track_caller]
-fn detects(fault: KnownFault, history: impl Fn(&mut Cluster, u64)) {
-    for included in [None, Some(fault)] {
-        let mut cluster = Cluster::including(included.as_slice());
+fn needs_reconciler(history: impl Fn(&mut Cluster, u64), wait_ms: u64) {
+    for acts in [true, false] {
+        let mut cluster = Cluster::new();
         let photos = cluster.create("photos");
         history(&mut cluster, photos);
-        assert_eq!(cluster.verdicts.0, included.map(KnownFault::promise), "{}", fault.name());
+
+        if acts {
+            cluster.wait(wait_ms.saturating_sub(1_000));
+            cluster.commit(LogCommand::PlaceSegments);
+        }
+        cluster.wait(if acts { 1_000 } else { wait_ms + 1_000 });
+        assert_eq!(cluster.verdicts.0, (!acts).then_some(Promise::ReplicaPlaced));
     }
 }
 
 #[test]
-fn the_table_of_known_faults_is_in_the_order_of_their_type() {
-    assert!(KnownFault::all().enumerate().all(|(place, fault)| fault as usize == place));
-}
-
-#[test]
-fn second_replicas_crowd_out_first_ones() {
-    detects(KnownFault::SecondCopiesCrowdOutFirst, |cluster, photos| {
-        cluster.flush(photos, ROWS);
+fn a_segment_without_a_replica_takes_the_memory_of_second_ones() {
+    let history = |cluster: &mut Cluster, photos| {
         cluster.flush(photos, ROWS);
         cluster.join("a:1", 1);
         cluster.join("b:1", 1);
         cluster.load("photos", 2, "");
-    });
-}
-
-#[test]
-fn both_replicas_are_on_one_host() {
-    detects(KnownFault::ReplicasOnOneMachine, |cluster, photos| {
         cluster.flush(photos, ROWS);
-        for address in ["a:1", "a:2", "b:1"] {
-            cluster.join(address, 10);
-        }
-        cluster.load("photos", 2, "");
-    });
+    };
+    needs_reconciler(history, 0);
 }
 
 #[test]
-fn a_node_that_cannot_load_keeps_its_segment() {
-    detects(KnownFault::NodeThatCannotLoad, |cluster, photos| {
+fn a_replica_moves_to_another_host() {
+    let history = |cluster: &mut Cluster, photos| {
+        cluster.flush(photos, ROWS);
+        cluster.join("a:1", 10);
+        cluster.join("a:2", 10);
+        cluster.load("photos", 2, "");
+        cluster.join("b:1", 1);
+    };
+    needs_reconciler(history, 0);
+}
+
+#[test]
+fn a_node_that_cannot_load_loses_its_segment() {
+    let history = |cluster: &mut Cluster, photos| {
         cluster.flush(photos, ROWS);
         cluster.join("a:1", 10);
         cluster.join("b:1", 10);
         cluster.load("photos", 1, "");
-        cluster.wait(60_000);
-    });
+    };
+    needs_reconciler(history, LOAD_TIMEOUT_MS.2 + 1_000);
 }
 
 #[test]
-fn tenants_share_a_node_while_another_is_unused() {
-    detects(KnownFault::TenantsGetTheSameNodes, |cluster, _| {
+fn tenants_share_no_node_while_another_is_unused() {
+    let history = |cluster: &mut Cluster, _| {
         cluster.join("a:1", 10);
-        cluster.join("b:1", 10);
         for name in ["one", "two"] {
             cluster.ask(pb::CreateTenantRequest { name: name.into(), query_nodes: 1, ..Default::default() });
             cluster.create(name);
             cluster.load(name, 1, name);
         }
-    });
-}
-
-#[test]
-fn a_report_of_more_rows_than_fit_is_believed() {
-    detects(KnownFault::ReportBeyondCapacity, |cluster, photos| cluster.flush(photos, SEGMENT_BYTES.0));
+        cluster.join("b:1", 10);
+    };
+    needs_reconciler(history, 0);
 }

@@ -3,10 +3,7 @@
 use super::{ExitStatus, Leader};
 use crate::workloads::segments::Rows;
 use pb::{ParticipantRole, client_request::Body as Ask};
-use quorate_core::{
-    NodeInput,
-    limits::{DEMANDED_SEGMENTS, DEMANDS, PARTICIPANT_TTL_MS, ROOM_MS},
-};
+use quorate_core::{NodeInput, limits::PARTICIPANT_TTL_MS};
 use quorate_proto::{
     calls::{Call, CallV2},
     message, v1 as pb, v2,
@@ -15,8 +12,10 @@ use std::time::Duration;
 
 const COLLECTION: &str = "large";
 const SEGMENTS_OF_NODE: u64 = 1_000;
-/// So many segments are opened by one request, and flushed by one report.
-const BATCH: u64 = DEMANDS as u64 * DEMANDED_SEGMENTS;
+const REPLICAS: u64 = 2;
+const ZONES: u64 = 3;
+/// So many segments are registered in one turn.
+const BATCH: u64 = 64;
 /// So many query nodes report in one turn. Real ones load for seconds, and so do not all report at once.
 const REPORTS_OF_TURN: usize = 8;
 
@@ -50,11 +49,16 @@ impl Leader {
     }
 
     fn join(&mut self, role: ParticipantRole, count: u64, memory_bytes: u64) -> Vec<u64> {
-        let join = |number| {
+        let join = |number: u64| {
             message!(v2::JoinRequest {
                 role: role.into(),
                 name: format!("p{number}"),
-                memory_bytes: memory_bytes
+                memory_bytes: memory_bytes,
+                address: format!("host-{count}-{number}:1"),
+                labels: Vec::from_iter(
+                    (memory_bytes > 0)
+                        .then(|| pb::Pair { name: "zone".into(), value: (number % ZONES).to_string() })
+                ),
             })
         };
         self.call_v2((0..count).map(join)).into_iter().map(|participant| participant.id).collect()
@@ -102,29 +106,21 @@ impl Leader {
         }
     }
 
-    /// Has so many full segments written and flushed.
+    /// Registers so many full segments.
     fn fill(&mut self, collection: &pb::Collection, segments: u64) {
-        let rows = collection.segment_rows;
-
-        for _ in 0..segments.div_ceil(BATCH) {
-            let demand = pb::SegmentDemand {
-                collection: collection.id,
-                rows: rows * DEMANDED_SEGMENTS,
-                ..Default::default()
-            };
-            let assigned = self.call(pb::AssignSegmentsRequest { demands: vec![demand; DEMANDS] });
-            let ids: Vec<u64> =
-                assigned.assignments.iter().flat_map(|it| &it.rooms).map(|room| room.segment).collect();
-
-            self.now.wall_ms += 2 * ROOM_MS;
-            self.call(pb::ReportRowsRequest {
-                collection: collection.id,
-                channel: 0,
-                read_below: assigned.expires,
-                segments: ids.iter().map(|&segment| pb::SegmentRows { segment, rows }).collect(),
-                flushed: ids,
-            });
+        for first in (0..segments).step_by(BATCH as usize) {
+            self.call_v2((first..first + BATCH).map(|number| {
+                message!(v2::RegisterSegmentRequest {
+                    collection: COLLECTION.to_owned(),
+                    rows: collection.segment_rows,
+                    location: format!("s3://vectors/large/{number}.segment"),
+                })
+            }));
         }
+    }
+
+    fn query_nodes(&mut self) -> v2::ListQueryNodesReply {
+        self.call_v2([v2::ListQueryNodesRequest::default()]).remove(0)
     }
 
     fn served(&mut self) -> u64 {
@@ -139,37 +135,44 @@ pub(super) fn run(mut leader: Leader, segments: u64) -> ExitStatus {
     let Ask::CreateCollection(create) = Rows::create(COLLECTION) else {
         unreachable!("it creates a collection")
     };
-    let memory_bytes = 2 * SEGMENTS_OF_NODE * create.segment_bytes;
+    let memory_bytes = 2 * REPLICAS * SEGMENTS_OF_NODE * create.segment_bytes;
 
     leader.keeps_replies = true;
     let collection = leader.call(create);
-    leader.phase("segments are flushed", segments, |it| it.fill(&collection, segments));
+    leader.phase("segments are registered", segments, |it| it.fill(&collection, segments));
 
-    let nodes = leader.join(ParticipantRole::QueryNode, segments / SEGMENTS_OF_NODE, memory_bytes);
-    let load = message!(v2::LoadRequest { collection: COLLECTION.to_owned() });
-    leader.phase("segments are placed", segments, |it| _ = it.call_v2([load]));
-    leader.phase("segments are loaded", segments, |it| {
-        assert_eq!(it.obey(&nodes), segments, "each is loaded once");
+    let count = (segments / SEGMENTS_OF_NODE).max(ZONES);
+    let nodes = leader.join(ParticipantRole::QueryNode, count, memory_bytes);
+    let load = message!(v2::LoadRequest {
+        collection: COLLECTION.into(),
+        replicas: REPLICAS as u32,
+        spread: "zone".into()
+    });
+    leader.phase("replicas are placed", REPLICAS * segments, |it| _ = it.call_v2([load]));
+    leader.phase("replicas are loaded", REPLICAS * segments, |it| {
+        assert_eq!(it.obey(&nodes), REPLICAS * segments, "each is loaded once");
     });
 
-    let (dead, living) = nodes.split_at(nodes.len() / 10);
-    let orphans = leader.call_v2([v2::ListQueryNodesRequest::default()])[0].nodes[..dead.len()]
-        .iter()
-        .map(|it| it.segments)
-        .sum();
+    let listed = leader.query_nodes().nodes.into_iter();
+    let (dead, living): (Vec<_>, Vec<_>) = listed.partition(|node| node.labels[0].value == "0");
+    let orphans = dead.iter().map(|node| node.segments).sum();
+    let living = Vec::from_iter(living.iter().map(|node| node.participant));
     leader.live(lease);
-    leader.phase("heartbeats", living.len() as u64, |it| _ = it.beat(living, 0));
-    leader.phase("nodes die, segments move", orphans, |it| it.live(lease / 2));
-    assert_eq!(leader.master.node().state().unsettled_segments(), (0, 0), "all have a place again");
-    leader.phase("those are loaded", orphans, |it| {
-        assert_eq!(it.obey(living), orphans, "no other segment moves");
-    });
+    leader.phase("heartbeats", living.len() as u64, |it| _ = it.beat(&living, 0));
+    leader.phase("a zone dies, replicas move", orphans, |it| it.live(lease / 2));
+    let list = leader.query_nodes();
+    assert_eq!((list.unserved, list.lacking), (0, 0), "all are served, and have their nodes again");
 
     let mut moved = 0;
-    let all = [living, &leader.join(ParticipantRole::QueryNode, 1, memory_bytes)].concat();
+    leader.phase("those are loaded", orphans, |it| moved = it.obey(&living));
+    println!("{moved} replicas have moved for the {orphans} of the zone");
+    assert!(moved * 10 <= orphans * 11, "hardly any other replica moves");
+
+    let all = [living, leader.join(ParticipantRole::QueryNode, 1, memory_bytes)].concat();
     leader.phase("a node joins", 1, |it| moved = it.obey(&all));
     assert_eq!(leader.served(), segments, "all are served");
-    println!("{moved} segments have moved to the node that joined");
+    let taken = leader.query_nodes().nodes.last().map_or(0, |node| node.segments);
+    println!("{moved} replicas have moved for the {taken} of the node that joined");
 
     idle(&mut leader, &all);
     ExitStatus::Clean

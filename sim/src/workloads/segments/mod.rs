@@ -127,6 +127,11 @@ impl Rows {
         *self = Self { collection, ids, ..Self::default() };
     }
 
+    /// The recovered state is from a feature level without ids, so they start again until the cluster is at level 11.
+    pub(crate) fn restart_ids(&mut self) {
+        self.ids.clear();
+    }
+
     /// The report of a writer. `None`: there is no collection.
     #[must_use]
     pub fn report(&self) -> Option<Ask> {

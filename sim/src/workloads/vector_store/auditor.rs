@@ -35,7 +35,7 @@ impl Auditor {
         }
 
         if self.loads_at.take_if(|due| *due <= context.now()).is_some() {
-            return load(context.world, context.world.temper.replicas);
+            return load(context, context.world.temper.replicas);
         }
         if self.loads_at.is_none() && context.one_in(120) {
             self.loads_at = Some(context.later(0, 400));

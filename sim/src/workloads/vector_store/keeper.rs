@@ -3,6 +3,7 @@
 
 use super::{
     compactor::Compactor,
+    importer,
     process::{Context, Next, Reply, v2_body},
     world::{CHANNELS, COLLECTION, TENANT, World},
 };
@@ -28,13 +29,15 @@ pub(super) struct Keeper {
     is_served: bool,
 }
 
-pub(super) fn load(world: &World, replicas: u32) -> Next {
-    let tenant = if world.temper.has_tenant { TENANT } else { "" };
-    Next::v2(message!(v2::LoadRequest {
+pub(super) fn load(context: &mut Context<'_>, replicas: u32) -> Next {
+    let tenant = if context.world.temper.has_tenant { TENANT } else { "" };
+    let request = message!(v2::LoadRequest {
         collection: COLLECTION.to_owned(),
         replicas: replicas,
         tenant: tenant.to_owned()
-    }))
+    });
+    let is_plain = context.world.is_plain || context.world.is_closing;
+    Next::v2(if is_plain { request } else { importer::with_options(context, request) })
 }
 
 pub(super) fn release(world: &mut World) -> Next {
@@ -85,15 +88,14 @@ impl Keeper {
         } else if context.world.settled_at.is_some() {
             self.rests_until = context.later(500, 500);
         } else if context.world.is_closing {
-            self.queue.extend([
-                tenant(),
-                load(context.world, context.world.temper.replicas),
-                seal(),
-                describe(""),
-            ]);
+            self.queue.extend(importer::drop_all().filter(|_| context.world.temper.imports));
+            self.queue.extend([tenant(), load(context, context.world.temper.replicas), seal(), describe("")]);
         } else {
             let work = self.some_work(context, collection);
             self.queue.extend(work);
+            if context.world.temper.imports && !context.world.is_plain {
+                self.queue.push_back(importer::some_work(context));
+            }
         }
         self.queue.pop_front().unwrap_or(Next::Wait(self.rests_until))
     }
@@ -109,9 +111,12 @@ impl Keeper {
         });
         self.queue.push_back(Next::v2(message!(v2::ConfigureTicksRequest { settings: Some(settings) })));
         self.queue.push_back(tenant());
+        if context.world.temper.imports {
+            self.queue.extend(importer::set_up(context));
+        }
 
         if !context.one_in(4) {
-            self.queue.push_back(load(context.world, context.world.temper.replicas));
+            self.queue.push_back(load(context, context.world.temper.replicas));
         }
     }
 
@@ -131,11 +136,11 @@ impl Keeper {
                 } else {
                     context.world.temper.replicas
                 };
-                load(context.world, replicas)
+                load(context, replicas)
             }
             33 | 34 if context.world.temper.releases => {
                 self.queue.push_back(release(context.world));
-                return context.one_in(2).then(|| load(context.world, context.world.temper.replicas));
+                return context.one_in(2).then(|| load(context, context.world.temper.replicas));
             }
             35 => return self.compactor.delete(context),
             36 if context.one_in(3) => {
@@ -154,6 +159,7 @@ impl Keeper {
         self.compactor.answered(context.world, asked, reply);
 
         match (asked, v2_body(asked)) {
+            (Request::V1(Ask::CreateCollection(create)), _) if create.name != COLLECTION => {}
             (Request::V1(Ask::CreateCollection(_)), _) if reply.is_refused(RefusalCode::AlreadyExists) => {
                 self.queue.push_back(Next::released(pb::GetCollectionRequest {
                     name: COLLECTION.to_owned(),
@@ -253,19 +259,19 @@ impl Keeper {
 
         let open = list.nodes.iter().filter(|node| !node.draining).count();
         let replicas = world.temper.replicas as usize;
-        if let Some(node) =
-            list.nodes.iter().find(|node| node.draining && (world.temper.is_tight || open < replicas))
-        {
+        let is_tight = world.temper.is_tight || world.temper.imports;
+        if let Some(node) = list.nodes.iter().find(|node| node.draining && (is_tight || open < replicas)) {
             return self.queue.push_back(drain(node.participant, true));
         }
 
-        let may_lack = world.temper.is_tight || open < replicas;
+        let may_lack = is_tight || open < replicas;
         let is_busy = |node: &v2::QueryNodeStatus| node.loading > 0 || (node.draining && node.segments > 0);
         if !self.is_served || list.nodes.iter().any(is_busy) || (list.lacking > 0 && !may_lack) {
             return;
         }
 
-        let holding = list.nodes.iter().filter(|node| node.segments > 0).count();
+        // A node that the tenant has left may have yet to confirm its releases.
+        let holding = list.nodes.iter().filter(|node| node.serving > 0).count();
         let is_bounded = !world.temper.has_tenant || holding <= TENANT_NODES as usize;
         context.ledger.check(Invariant::MemoryKept, is_bounded, || {
             format!("the tenant has {TENANT_NODES} query nodes: {list:?}")

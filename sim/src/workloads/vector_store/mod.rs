@@ -6,6 +6,7 @@
 
 mod auditor;
 mod compactor;
+mod importer;
 mod keeper;
 mod process;
 mod proxy;
@@ -40,7 +41,8 @@ enum Process {
     Keeper(Keeper),
     Proxy(Proxy),
     Writer(Writer),
-    QueryNode(QueryNode),
+    /// The query nodes of one machine. The first has made the last request.
+    QueryNodes(Vec<QueryNode>),
     Reader(Reader),
     Auditor(Auditor),
 }
@@ -55,6 +57,29 @@ struct Run {
     asked: Option<Request>,
     /// When that was made, in nanoseconds.
     asked_at: u64,
+}
+
+/// Whether a request has an option of feature level 11.
+pub(crate) fn needs_reconciler(request: &v2::Request) -> bool {
+    match &request.body {
+        Some(AskV2::Join(it)) => !it.labels.is_empty() || !it.collections.is_empty(),
+        Some(AskV2::Load(it)) => it.load_timeout_ms != 0,
+        Some(AskV2::ReportCopies(it)) => !it.failed.is_empty() || !it.cached.is_empty(),
+        other => matches!(other, Some(AskV2::RegisterSegment(_))),
+    }
+}
+
+/// Lets the query nodes of a machine take turns.
+fn next_of(nodes: &mut [QueryNode], context: &mut Context<'_>) -> Next {
+    let mut earliest = u64::MAX;
+    for _ in 0..nodes.len() {
+        nodes.rotate_left(1);
+        match nodes[0].next(context) {
+            Next::Wait(until) => earliest = earliest.min(until),
+            ask @ Next::Ask(_) => return ask,
+        }
+    }
+    Next::Wait(earliest)
 }
 
 /// What a client is to do for its process.
@@ -95,7 +120,12 @@ impl Store {
             StorePart::Proxy => Process::Proxy(Proxy::default()),
             StorePart::Writer => Process::Writer(Writer::new(&mut draws)),
             StorePart::QueryNode => {
-                Process::QueryNode(QueryNode::new(self.world.temper.is_tight && !is_first))
+                let is_small = self.world.temper.is_tight && !is_first;
+                let mut nodes = vec![QueryNode::new(0, if is_small { 2 } else { 10_000 })];
+                if self.world.temper.imports {
+                    nodes.push(QueryNode::new(1, [1, 3, 8][usize::from(client % 3)]));
+                }
+                Process::QueryNodes(nodes)
             }
             StorePart::Reader => Process::Reader(Reader::default()),
             StorePart::DrowsyWriter => Process::Writer(Writer::drowsy(&mut draws)),
@@ -164,7 +194,7 @@ impl Store {
             Process::Keeper(it) => it.next(context),
             Process::Proxy(it) => it.next(context),
             Process::Writer(it) => it.next(context),
-            Process::QueryNode(it) => it.next(context),
+            Process::QueryNodes(nodes) => next_of(nodes, context),
             Process::Reader(it) => it.next(context, servers),
             Process::Auditor(it) => it.next(context, servers),
         })?;
@@ -189,12 +219,13 @@ impl Store {
 
     fn tell(&mut self, ledger: &mut Ledger, client: u8, reply: &Reply) {
         let Some(asked) = self.runs.get_mut(&client).and_then(|run| run.asked.take()) else { return };
+        self.world.is_plain |= reply.refusal().is_some_and(|it| it.message.contains("and this needs 11"));
 
         self.with_process(ledger, client, |process, context, _| match process {
             Process::Keeper(it) => it.answered(context, &asked, reply),
             Process::Proxy(it) => it.answered(context, &asked, reply),
             Process::Writer(it) => it.answered(context, &asked, reply),
-            Process::QueryNode(it) => it.answered(context, &asked, reply),
+            Process::QueryNodes(nodes) => nodes[0].answered(context, &asked, reply),
             Process::Reader(it) => it.answered(context, &asked, reply),
             Process::Auditor(it) => it.answered(context, reply),
         });
@@ -212,7 +243,7 @@ impl Store {
         for other in self.runs.values() {
             match &other.process {
                 Process::Writer(writer) => servers.writers.push(writer),
-                Process::QueryNode(node) => servers.nodes.push(node),
+                Process::QueryNodes(nodes) => servers.nodes.extend(nodes),
                 Process::Keeper(_) | Process::Proxy(_) | Process::Reader(_) | Process::Auditor(_) => {}
             }
         }

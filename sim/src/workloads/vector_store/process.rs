@@ -124,15 +124,14 @@ impl Member {
         self.joined.as_ref().is_some_and(|(_, ticker)| ticker.is_leased(Time(now)))
     }
 
-    pub(super) fn join(context: &Context<'_>, role: ParticipantRole, memory_bytes: u64) -> Next {
+    pub(super) fn request(context: &Context<'_>, role: ParticipantRole) -> v2::JoinRequest {
         let name = format!("c{}", context.client);
-        Next::v2(message!(v2::JoinRequest {
+        message!(v2::JoinRequest {
             role: role.into(),
             address: format!("host-{}:{}", context.client / 2, context.client),
             name: name,
             ttl_ms: LEASE_MS,
-            memory_bytes: memory_bytes,
-        }))
+        })
     }
 
     /// Follows the answer to a join or a heartbeat. Returns that of a heartbeat, if it was acknowledged.

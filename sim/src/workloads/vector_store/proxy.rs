@@ -48,7 +48,11 @@ impl Proxy {
 
         let Some((participant, ticker)) = &mut self.member.joined else {
             self.write = None;
-            return Member::join(context, ParticipantRole::Proxy, 0);
+            let mut request = Member::request(context, ParticipantRole::Proxy);
+            if !context.world.is_plain && !context.one_in(3) {
+                request.collections.push(super::world::COLLECTION.to_owned());
+            }
+            return Next::v2(request);
         };
         if context.now() >= self.member.beat_at {
             let tick = ticker.request().tick;

@@ -7,6 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) const COLLECTION: &str = "store";
 pub(super) const TENANT: &str = "acme";
 pub(super) const CHANNELS: u32 = 4;
+/// The label that names a query node's failure domain.
+pub(super) const ZONE: &str = "zone";
+/// How the locations of imported files begin. They have no rows that anybody reads.
+pub(super) const IMPORTS: &str = "imports/";
 
 /// Rows that a proxy has written at once into one segment. Its number among all batches names it.
 #[derive(Clone, Copy, Debug)]
@@ -27,6 +31,12 @@ pub(super) struct Temper {
     pub(super) is_tight: bool,
     /// Its collection is released now and then.
     pub(super) releases: bool,
+    /// Its keeper also imports files into other collections.
+    pub(super) imports: bool,
+    /// The storage of a query node is away now and then.
+    pub(super) has_outages: bool,
+    /// `None`: the query nodes have no identities.
+    pub(super) restart_grace_ms: Option<u64>,
 }
 
 impl Temper {
@@ -37,6 +47,9 @@ impl Temper {
             has_tenant: kind == 0,
             is_tight: kind == 1,
             releases: draws.range(0, 2) == 0,
+            imports: draws.range(0, 2) > 0,
+            has_outages: draws.range(0, 1) == 0,
+            restart_grace_ms: [None, Some(400), Some(4_000)][draws.range(0, 2) as usize],
         }
     }
 }
@@ -44,6 +57,8 @@ impl Temper {
 #[derive(Debug)]
 pub(super) struct World {
     pub(super) temper: Temper,
+    /// The cluster has refused an option of feature level 11, so nobody uses those any more.
+    pub(super) is_plain: bool,
     /// The collection's id, once it is created.
     pub(super) collection: Option<u64>,
     /// The row log of each channel.
@@ -65,7 +80,7 @@ pub(super) struct World {
     /// When each batch was acknowledged, in nanoseconds. Those that the keeper has tried to delete are taken out.
     acknowledged: BTreeMap<u64, u64>,
     /// For each segment, the query nodes that have loaded it and were not told to release it.
-    holders: BTreeMap<u64, BTreeSet<u64>>,
+    pub(super) holders: BTreeMap<u64, BTreeSet<u64>>,
     /// The query nodes that have answered a read of a segment since they loaded it, each with that segment.
     pub(super) served: BTreeSet<(u64, u64)>,
     /// The segments that the keeper has tried to delete or to replace.
@@ -91,6 +106,7 @@ impl World {
     pub(super) fn new(temper: Temper) -> Self {
         Self {
             temper,
+            is_plain: false,
             collection: None,
             logs: Default::default(),
             batches: 0,
@@ -198,7 +214,8 @@ impl World {
         if self.is_faulty(location) {
             return None;
         }
-        let file = self.storage.get(location).cloned();
+        let file =
+            self.storage.get(location).cloned().or_else(|| location.starts_with(IMPORTS).then(Vec::new));
 
         let may_miss = !is_member || self.removed.contains(&node);
         ledger.check(Invariant::FileKept, file.is_some() || may_miss, || {

@@ -61,7 +61,7 @@ impl Writer {
             if self.is_drowsy {
                 self.member.beat_at = context.later(500, 800);
             }
-            return Member::join(context, ParticipantRole::Writer, 0);
+            return Next::v2(Member::request(context, ParticipantRole::Writer));
         };
 
         let now = context.now();
@@ -107,7 +107,7 @@ impl Writer {
     }
 
     fn follow(&mut self, context: &Context<'_>, answer: v2::ParticipantHeartbeatReply) {
-        self.proxies_tick = self.proxies_tick.max(answer.proxies_tick);
+        self.proxies_tick = self.proxies_tick.max(answer.tick_of(context.world.collection.unwrap_or(0)));
         self.channels.retain(|_, owned| !answer.give_up.contains(&owned.ownership));
 
         for assignment in answer.take {

@@ -34,8 +34,10 @@ impl Tables {
             }
 
             let key = (CollectionId(ownership.collection), ownership.channel);
-            ticks.insert(key, (ownership.epoch, progress.tick.min(answer.proxies_tick)));
-            if self.is_report_due(key, progress) {
+            ticks.insert(key, (ownership.epoch, progress.tick.min(answer.tick_of(ownership.collection))));
+            let own_tick =
+                Some(answer.tick_of(ownership.collection)).filter(|tick| *tick > answer.proxies_tick);
+            if self.is_report_due(key, progress, own_tick.unwrap_or(0)) {
                 answer.report.push(ownership);
             }
         }
@@ -82,9 +84,9 @@ impl Tables {
     }
 
     /// Whether a report would change something, or tell the writer something. So a writer whose channel is idle sends none.
-    fn is_report_due(&self, key: ChannelKey, progress: &v2::ChannelProgress) -> bool {
+    fn is_report_due(&self, key: ChannelKey, progress: &v2::ChannelProgress, collection_tick: u64) -> bool {
         let Ok(collection) = self.catalog.collection(key.0.0) else { return false };
-        let read_below = progress.tick.min(self.published(Feed::ProxyTicks));
+        let read_below = progress.tick.min(self.published(Feed::ProxyTicks).max(collection_tick));
         let mut with_rows = self.catalog.handing_over_in(key).count() as u32;
         let mut to_store = 0;
 

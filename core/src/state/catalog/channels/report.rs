@@ -61,7 +61,8 @@ pub(crate) fn report(txn: &mut Txn<'_>, request: &v2::ReportChannelRequest, at: 
         segments: request.segments.clone(),
         flushed: locations.keys().copied().collect(),
     };
-    let mut reply = move_on(txn, &read, &Extras { locations, up_to }, at)?;
+    let mut reply =
+        move_on(txn, &read, &Extras { locations, up_to, collection_tick: request.written_below }, at)?;
     txn.edit(&key, |channel: &mut v2::Channel| channel.position = request.position.clone());
 
     // A segment without rows needs no file.

@@ -9,10 +9,12 @@ use super::{
         },
         table::Segment,
     },
+    reconciler,
     table::{serves, staying},
 };
 use crate::{
     command::row_bytes,
+    level::RECONCILER_LEVEL,
     limits::HANDED_OVER_SEGMENTS,
     mark::{self, CodePath},
     types::{CollectionId, ParticipantId, SegmentId},
@@ -67,16 +69,6 @@ fn can_take(tables: &Tables, id: ParticipantId, place: &v2::Place) -> bool {
     has_memory_for(tables, id, place) && place.copies.iter().all(|copy| copy.node != id.0)
 }
 
-/// For a segment that no node can take: whether a segment of its size with replicas on other nodes would fit. That is the
-/// case if one of the nodes that already hold this one has free memory.
-pub(super) fn others_may_fit_instead(tables: &Tables, place: &v2::Place) -> bool {
-    let nodes = tenant_nodes(tables, place).map_or(tables.places.by_fill.len(), <[u64]>::len);
-    let mut holders = place.copies.iter().map(|copy| ParticipantId(copy.node));
-
-    nodes > staying(place) as usize
-        && holders.any(|id| tables.places.fill_of(id).is_some() && has_memory_for(tables, id, place))
-}
-
 /// The nodes to which a place is bound, if its collection belongs to a tenant.
 pub(super) fn tenant_nodes<'a>(tables: &'a Tables, place: &v2::Place) -> Option<&'a [u64]> {
     let load =
@@ -98,6 +90,10 @@ pub(super) fn choose_node(tables: &Tables, place: &v2::Place) -> Option<(u64, Pa
 
 pub(super) fn add_copy(txn: &Txn<'_>, place: &mut v2::Place, node: ParticipantId) {
     place.copies.push(replica::initial(node, txn.index));
+    // Only the reconciler has load queues.
+    if txn.level() < RECONCILER_LEVEL {
+        handle_on(place, node, Event::Admitted);
+    }
 }
 
 /// Passes an event to the state machine of the replica at this position, and carries out the effect.
@@ -120,8 +116,12 @@ pub(super) fn handle_on(place: &mut v2::Place, node: ParticipantId, event: Event
     }
 }
 
-/// Adds copies until a place has its replicas, or no node has room. Returns whether it has added any.
+/// Below the level of the reconciler, adds copies until a place has its replicas, or no node has room. Returns whether it has
+/// added any.
 pub(super) fn fill_up(txn: &Txn<'_>, place: &mut v2::Place) -> bool {
+    if txn.level() >= RECONCILER_LEVEL {
+        return false;
+    }
     let tables = txn.tables();
     let before = staying(place);
 
@@ -178,9 +178,21 @@ pub(super) fn route(place: &v2::Place) -> Option<v2::Route> {
 }
 
 /// Writes a place, with all that follows from its copies and its replicas.
-pub(super) fn save(txn: &mut Txn<'_>, mut place: v2::Place) {
+pub(super) fn save(txn: &mut Txn<'_>, place: v2::Place) {
+    store(txn, place);
+    if txn.level() >= RECONCILER_LEVEL {
+        wake(txn);
+    }
+}
+
+/// Like [`save`], for the reconciler, which knows what it has changed.
+pub(super) fn store(txn: &mut Txn<'_>, mut place: v2::Place) {
     let id = SegmentId(place.segment);
-    release_surplus(&mut place);
+    if txn.level() >= RECONCILER_LEVEL {
+        reconciler::settle(txn.tables(), &mut place);
+    } else {
+        release_surplus(&mut place);
+    }
 
     // A compaction stands by through a release, because only a load shows that its file can be read.
     let waits_for_load = place.replicas > 0 || !place.replaces.is_empty();
@@ -240,6 +252,9 @@ pub(super) fn vacate(place: &mut v2::Place, node: ParticipantId) {
 pub(super) fn wake(txn: &mut Txn<'_>) {
     if txn.tables().places.loads.is_empty() {
         return;
+    }
+    if txn.level() >= RECONCILER_LEVEL {
+        return reconciler::wake(txn, false);
     }
 
     let mut search = txn.tables().places.search;

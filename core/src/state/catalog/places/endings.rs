@@ -1,19 +1,21 @@
-//! Deletes and replaces flushed segments. What is left of one is garbage once no query node holds or loads it.
+//! Registers, deletes and replaces flushed segments. What is left of one is garbage once no query node holds or loads it.
 
 use super::{
     super::{
         Tables, Txn,
-        states::route,
+        segment::in_range,
+        states::{route, segment as machine},
         statistics,
         table::{IDS_OF_ENTRY, Segment, missing},
     },
     copies::{fill_up, handle_route, new_place, retire, save, take_over},
 };
 use crate::{
+    limits::SEGMENTS,
     mark::{self, CodePath},
-    refuse::{invalid, precondition},
+    refuse::{exhausted, invalid, precondition},
     state::page::Page,
-    types::{CollectionId, SegmentId},
+    types::{CollectionId, SegmentId, Timestamp},
 };
 use pb::SegmentState;
 use quorate_proto::{
@@ -78,6 +80,51 @@ pub(crate) fn delete(txn: &mut Txn<'_>, request: &v2::DeleteSegmentRequest) -> R
     let place = unlist(txn, &segment);
     retire(txn, place);
     Ok(())
+}
+
+/// Adds an existing file as a flushed segment. It enters the routes only when it is loaded, so that no read waits for it.
+pub(crate) fn register(
+    txn: &mut Txn<'_>,
+    request: &v2::RegisterSegmentRequest,
+    at: Timestamp,
+) -> Result<pb::Segment, pb::Refusal> {
+    let tables = txn.tables();
+    let collection = tables.catalog.named(&request.collection)?;
+    let partition = match request.partition.as_str() {
+        "" => collection.id,
+        name => tables.catalog.partition_named(collection, name)?.0,
+    };
+    in_range(request.channel, collection)?;
+    tables.require_unused(&request.location)?;
+
+    if request.rows > collection.segment_rows {
+        return Err(invalid(format!(
+            "rows is {}: a segment of collection {} holds at most {}; split the file",
+            request.rows, collection.name, collection.segment_rows
+        )));
+    }
+    if tables.catalog.segments.len().max(tables.places.garbage.len()) >= SEGMENTS {
+        return Err(exhausted(format!(
+            "{SEGMENTS} segments are kept or are garbage: that is the limit; delete some, and forget them"
+        )));
+    }
+
+    mark::reach(CodePath::SegmentRegistered);
+    let id = SegmentId(txn.index.0.saturating_mul(IDS_OF_ENTRY).saturating_add(1));
+    let released = pb::Segment {
+        id: id.0,
+        collection: collection.id,
+        partition,
+        channel: request.channel,
+        rows: request.rows,
+        opened: at.0,
+        ..machine::registered()
+    };
+    let facts = message!(v2::SegmentTail { closed: at.0, location: request.location.clone() });
+    let segment = Segment { released, facts };
+    txn.put(&id, segment.clone());
+    save(txn, new_place(txn.tables(), &segment, true));
+    Ok(segment.released)
 }
 
 /// Replaces flushed segments by a new one. They stay until a query node has loaded it, unless the request waives that.

@@ -8,23 +8,31 @@
 //! | file | what |
 //! |---|---|
 //! | `table` | the records, and the indexes over them |
+//! | `usage` | the sums over the replicas of a query node, and what the node needs from the reconciler |
 //! | `copies` | the steps of one place: copies are made, loaded and released, and it enters and leaves the routes |
-//! | `search` | what the leader has done by itself: places for segments that lack some, and balance |
+//! | `reconciler` | assigns replicas to query nodes, and moves them |
+//! | `search` | the same at feature level 10 |
 //! | `requests` | what users and query nodes ask for |
-//! | `endings` | deleting and replacing segments, and their garbage |
+//! | `identity` | query nodes that restart and get their replicas back |
+//! | `endings` | registering, deleting and replacing segments, and their garbage |
 //! | `routes` | what readers and query nodes are told |
 
 mod copies;
 mod endings;
+mod identity;
+mod reconciler;
 mod requests;
 mod routes;
 mod search;
 mod table;
+mod usage;
 
 pub(crate) use copies::flushed;
-pub(crate) use endings::{delete, end, forget_garbage, replace};
+pub(crate) use endings::{delete, end, forget_garbage, register, replace};
+pub(crate) use identity::{await_return, predecessor, succeed};
+pub(crate) use reconciler::{has_work, reconcile, start as start_reconciler, stop as stop_reconciler};
 pub(crate) use requests::{
     discharge, drain, drop_load, drop_tenant, enlist, forget, load, release, report, restore,
 };
-pub(crate) use search::{forget_position, is_due, search};
+pub(crate) use search::{is_due, search};
 pub(crate) use table::Table;

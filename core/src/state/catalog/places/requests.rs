@@ -6,8 +6,10 @@ use super::{
         states::replica::{self, Event},
     },
     copies::{handle, save, wake},
+    reconciler,
 };
 use crate::{
+    level::RECONCILER_LEVEL,
     mark::{self, CodePath},
     refuse::{invalid, not_found, precondition},
     types::{CollectionId, ParticipantId, SegmentId},
@@ -47,7 +49,10 @@ pub(crate) fn load(txn: &mut Txn<'_>, request: &v2::LoadRequest) -> Result<(), p
             old.tenant
         )));
     }
-    if old.is_some_and(|old| old.replicas == *replicas) {
+    let options = (&request.required, &request.spread, request.load_timeout_ms);
+    if old.is_some_and(|it| {
+        it.replicas == *replicas && (&it.required, &it.spread, it.load_timeout_ms) == options
+    }) {
         return Ok(());
     }
 
@@ -57,14 +62,22 @@ pub(crate) fn load(txn: &mut Txn<'_>, request: &v2::LoadRequest) -> Result<(), p
         .unwrap_or_else(|| message!(v2::CollectionLoad { collection: id.0, tenant: tenant.clone() }));
     load.complete &= load.replicas > 0;
     load.replicas = *replicas;
+    load.required.clone_from(&request.required);
+    load.spread.clone_from(&request.spread);
+    load.load_timeout_ms = request.load_timeout_ms;
     load.scanned = Some(0);
     txn.put(&id, load);
-    renew_tenant(txn, tenant);
+
+    if txn.level() >= RECONCILER_LEVEL {
+        reconciler::wake(txn, true);
+    } else {
+        renew_tenant(txn, tenant);
+    }
     Ok(())
 }
 
 /// Gives a tenant as many query nodes as it may have: it keeps those that take segments, and gets the emptiest others.
-fn renew_tenant(txn: &mut Txn<'_>, name: &String) {
+pub(super) fn renew_tenant(txn: &mut Txn<'_>, name: &String) {
     let tables = txn.tables();
     let Some(tenant) = tables.tenants.get(name) else { return };
 
@@ -82,6 +95,9 @@ fn renew_tenant(txn: &mut Txn<'_>, name: &String) {
 
 /// Follows a change of the query nodes that take segments.
 fn nodes_changed(txn: &mut Txn<'_>) {
+    if txn.level() >= RECONCILER_LEVEL {
+        return reconciler::wake(txn, true);
+    }
     for tenant in txn.tables().places.tenant_nodes.clone().keys() {
         renew_tenant(txn, tenant);
     }
@@ -105,6 +121,9 @@ pub(crate) fn release(txn: &mut Txn<'_>, request: &v2::ReleaseRequest) -> Result
 pub(crate) fn drop_load(txn: &mut Txn<'_>, id: CollectionId) {
     if txn.tables().places.loads.contains_key(&id) {
         txn.delete::<v2::CollectionLoad>(&id);
+        if txn.level() >= RECONCILER_LEVEL {
+            reconciler::wake(txn, true);
+        }
     }
 }
 
@@ -142,6 +161,12 @@ pub(crate) fn discharge(txn: &mut Txn<'_>, id: ParticipantId) {
 /// Has a query node's segments moved to others, or lets it take some again.
 pub(crate) fn drain(txn: &mut Txn<'_>, request: &v2::DrainQueryNodeRequest) -> Result<(), pb::Refusal> {
     let id = ParticipantId(request.participant);
+    // A drain of a node that is away says that the node will not return soon.
+    if !request.undo && txn.tables().places.node(id).is_some_and(|node| node.away_until_ms != 0) {
+        txn.edit(&id, |node: &mut v2::QueryNode| node.away_until_ms = 0);
+        nodes_changed(txn);
+        return Ok(());
+    }
     if txn.tables().places.node(id).is_none_or(|node| node.gone) {
         return Err(not_found(format!("query node {id}: there is none that takes segments")));
     }
@@ -152,7 +177,9 @@ pub(crate) fn drain(txn: &mut Txn<'_>, request: &v2::DrainQueryNodeRequest) -> R
 
     if request.undo && was_draining {
         mark::reach(CodePath::QueryNodeUndrained);
-        rescan_other_tenants(txn, id);
+        if txn.level() < RECONCILER_LEVEL {
+            rescan_other_tenants(txn, id);
+        }
     }
     Ok(())
 }
@@ -171,7 +198,7 @@ fn rescan_other_tenants(txn: &mut Txn<'_>, node: ParticipantId) {
     }
 }
 
-/// Takes a query node's word that it has loaded and released copies. What is about no present copy has come late, and is skipped.
+/// Takes a query node's word about its copies. What is about no present copy has come late, and is skipped.
 pub(crate) fn report(txn: &mut Txn<'_>, request: &v2::ReportCopiesRequest) -> Result<(), pb::Refusal> {
     let node = joined(txn, request.participant)?;
 
@@ -181,6 +208,14 @@ pub(crate) fn report(txn: &mut Txn<'_>, request: &v2::ReportCopiesRequest) -> Re
         if loaded.memory_bytes > 0 {
             place.memory_bytes = loaded.memory_bytes;
         }
+        reconciler::load_succeeded(txn, node, &mut place);
+        save(txn, place);
+    }
+
+    for failed in &request.failed {
+        let key = failed.copy.unwrap_or_default();
+        let Some(mut place) = after_report(txn, node, key, Event::FailureReported) else { continue };
+        reconciler::load_failed(txn, node, &mut place, &failed.reason);
         save(txn, place);
     }
 
@@ -189,6 +224,7 @@ pub(crate) fn report(txn: &mut Txn<'_>, request: &v2::ReportCopiesRequest) -> Re
         save(txn, place);
     }
 
+    reconciler::reclaim(txn, node, &request.cached);
     wake(txn);
     Ok(())
 }

@@ -3,6 +3,7 @@
 use super::{
     super::{Tables, table::IDS_OF_ENTRY},
     copies::route,
+    table::serves,
 };
 use crate::{
     limits::{HEARTBEAT_COPIES, PAGE_ITEMS, ROUTED_OPEN_SEGMENTS, piece},
@@ -119,13 +120,21 @@ impl Tables {
             })
         };
 
-        for (place, copy) in copies(CopyState::Loading) {
+        let mut loads = Vec::from_iter(copies(CopyState::Loading));
+        loads.sort_by_key(|(place, _)| place.copies.iter().any(serves));
+        loads.extend(copies(CopyState::Overdue));
+        loads.truncate(piece(HEARTBEAT_COPIES));
+
+        let usage = self.places.usage(node);
+        answer.more_loads = usage.queued > 0 || self.places.has_departures();
+        for (place, copy) in loads {
             let listed = self.catalog.segments.get(&SegmentId(place.segment));
             answer.load.push(message!(v2::CopyAssignment {
                 copy: Some(copy),
                 collection: place.collection,
                 partition: place.partition,
                 rows: place.rows,
+                memory_bytes: place.memory_bytes,
                 location: listed.map_or(&place.location, |segment| &segment.facts.location).clone(),
             }));
         }
@@ -133,20 +142,37 @@ impl Tables {
     }
 
     pub(crate) fn list_query_nodes(&self) -> v2::ListQueryNodesReply {
-        let mut reply = message!(v2::ListQueryNodesReply { lacking: self.places.lacking() as u64 });
+        let places = &self.places;
+        let mut reply = message!(v2::ListQueryNodesReply {
+            lacking: places.lacking.len() as u64,
+            under_replicated: places.under_replicated,
+            unserved: places.unserved(),
+            counts_replicas: true,
+            is_changing: places.has_departures() || !places.scanning.is_empty(),
+        });
 
-        for (id, node) in self.places.nodes.iter().filter(|(_, node)| !node.gone) {
-            let Some(participant) = self.participant(*id) else { continue };
-            let usage = self.places.usage(*id);
-            reply.nodes.push(message!(v2::QueryNodeStatus {
+        for (id, node) in places.nodes.iter().filter(|(_, node)| !node.gone || node.away_until_ms != 0) {
+            let participant = self.participant(*id);
+            let profile = self.profiles.get(*id).cloned().unwrap_or_default();
+            let usage = places.usage(*id);
+            let list = if node.gone { &mut reply.away } else { &mut reply.nodes };
+            list.push(message!(v2::QueryNodeStatus {
                 participant: id.0,
-                name: participant.name.clone(),
-                address: participant.address.clone(),
+                name: participant.map_or(profile.name, |it| it.name.clone()),
+                address: participant.map(|it| it.address.clone()).unwrap_or_default(),
                 memory_bytes: node.memory_bytes,
                 used_bytes: usage.bytes,
-                segments: usage.copies,
-                loading: usage.loading,
+                segments: usage.copies - usage.failed,
+                loading: usage.queued + usage.loading + usage.overdue,
                 draining: node.draining,
+                labels: profile.labels,
+                identity: profile.identity,
+                host: profile.host,
+                last_replicas: usage.last,
+                failing: usage.overdue + usage.failed,
+                suspect: node.suspect_until_ms != 0,
+                failure: profile.failure,
+                serving: usage.serving,
             }));
         }
         reply

@@ -1,4 +1,6 @@
-//! What the leader has done by itself, a piece in each entry. The most urgent comes first: the segments of nodes that are gone,
+//! Assigns segments at feature level 10, where logs must replay as they were written. `reconciler/` replaces this.
+//!
+//! Each entry does a piece. The most urgent comes first: the segments of nodes that are gone,
 //! then those of collections that were loaded or released, of drained nodes, and that lack copies. Balance comes last.
 
 use super::{
@@ -7,14 +9,11 @@ use super::{
         states::replica::Event,
         table::{ALL_SEGMENTS, beside},
     },
-    copies::{
-        add_copy, choose_node, fill_up, handle_on, new_place, others_may_fit_instead, save, tenant_nodes,
-        vacate, wake,
-    },
-    table::{Lacking, Table, fill, staying},
+    copies::{add_copy, choose_node, fill_up, handle_on, new_place, save, tenant_nodes, vacate, wake},
+    table::{Lacking, Table, staying},
+    usage::fill,
 };
 use crate::{
-    level::COMPLETE_SEARCH_LEVEL,
     limits::{BALANCING_LOADS, IMBALANCE_PERCENT, PLACED_SEGMENTS, piece},
     mark::{self, CodePath},
     types::{CollectionId, ParticipantId, SegmentId},
@@ -25,7 +24,7 @@ use quorate_proto::{
     v2::{self, CopyState},
 };
 
-/// After this many segments of a collection fit nowhere, the search checks whether larger ones are worth trying.
+/// After this many segments of a collection fit nowhere, the larger ones are not tried.
 const MISSES: usize = 16;
 /// So many of the fullest nodes, and of the oldest and newest segments of each, are looked at for one move.
 const CANDIDATES: usize = 8;
@@ -47,7 +46,7 @@ pub(crate) fn search(txn: &mut Txn<'_>) {
         let spent = if let Some(&node) = table.gone.get_min() {
             clear_node(txn, node, left)
         } else if let Some(&collection) = table.scanning.get_min() {
-            scan(txn, collection, left)
+            scan(txn, collection, left, follow_load)
         } else if table.search.due {
             go_on(txn, left)
         } else {
@@ -79,8 +78,13 @@ fn clear_node(txn: &mut Txn<'_>, node: ParticipantId, most: usize) -> usize {
     change_each(txn, ids, |place| handle_on(place, node, Event::NodeGone))
 }
 
-/// Brings the next segments of a collection into line with its load.
-fn scan(txn: &mut Txn<'_>, collection: CollectionId, most: usize) -> usize {
+/// Brings the next segments of a collection into line with its load, by calling `follow_load` with the wanted replicas.
+pub(super) fn scan(
+    txn: &mut Txn<'_>,
+    collection: CollectionId,
+    most: usize,
+    mut follow_load: impl FnMut(&mut Txn<'_>, SegmentId, u32) -> usize,
+) -> usize {
     let Some(mut load) = txn.tables().places.loads.get(&collection).cloned() else { return 0 };
 
     let after = SegmentId(load.scanned.unwrap_or(0)).next()..=*ALL_SEGMENTS.end();
@@ -154,13 +158,11 @@ fn go_on(txn: &mut Txn<'_>, most: usize) -> usize {
         }
     }
 
-    let from =
-        (search.copies, CollectionId(search.collection), search.from_bytes, SegmentId(search.from_segment));
+    let from = (search.copies, CollectionId(search.collection), 0, SegmentId(0));
     if let Some(&first @ (copies, collection, ..)) = table.lacking.get_next(&from) {
-        let (spent, rest) = place_lacking(txn, first, most);
+        let (spent, has_more) = place_lacking(txn, first, most);
         search.copies = copies;
-        search.collection = collection.0 + u64::from(rest.is_none());
-        (search.from_bytes, search.from_segment) = rest.unwrap_or_default();
+        search.collection = collection.0 + u64::from(!has_more);
         txn.put(&(), search);
         return spent;
     }
@@ -176,44 +178,28 @@ fn go_on(txn: &mut Txn<'_>, most: usize) -> usize {
 }
 
 /// Looks for memory for `first`, and for the larger segments of its collection that have as many replicas. Returns how
-/// many it has tried, and the size and ID at which to continue if more of them may fit.
-fn place_lacking(txn: &mut Txn<'_>, first: Lacking, most: usize) -> (usize, Option<(u64, u64)>) {
+/// many it has tried, and whether more of them may fit.
+fn place_lacking(txn: &mut Txn<'_>, first: Lacking, most: usize) -> (usize, bool) {
     let last = (first.0, first.1, u64::MAX, SegmentId(u64::MAX));
     let lacking =
         Vec::from_iter(txn.tables().places.lacking.range(first..=last).copied().take(most + MISSES));
     let mut placed = 0;
     let mut missed = 0;
 
-    for (.., bytes, id) in lacking {
+    for (.., id) in lacking {
         let Some(mut place) = txn.tables().places.place(id).cloned() else { continue };
-        let others_may_fit = if fill_up(txn, &mut place) {
+        if fill_up(txn, &mut place) {
             save(txn, place);
             placed += 1;
-            false
         } else {
             missed += 1;
-            missed == MISSES && others_may_fit_instead(txn.tables(), &place)
-        };
+        }
 
         if placed == most || missed == MISSES {
-            let rest = if txn.level() >= COMPLETE_SEARCH_LEVEL {
-                (placed == most || others_may_fit).then_some((bytes, id.next().0))
-            } else {
-                (placed == most).then_some((0, 0))
-            };
-            return (placed + missed, rest);
+            break;
         }
     }
-    (placed + missed, None)
-}
-
-/// Clears the position within a collection, before a downgrade to a level whose programs do not know it.
-pub(crate) fn forget_position(txn: &mut Txn<'_>) {
-    let mut search = txn.tables().places.search;
-    if (search.from_bytes, search.from_segment) != (0, 0) {
-        (search.from_bytes, search.from_segment) = (0, 0);
-        txn.put(&(), search);
-    }
+    (placed + missed, placed == most)
 }
 
 /// A segment to move from a full node to an empty one. The move leaves both emptier than the full one was, so none is undone.

@@ -1,6 +1,9 @@
 //! The records of loads, places and query nodes, and the indexes over them.
 
-use super::super::Tables;
+use super::{
+    super::Tables,
+    usage::{self, Duty, Replica, Usage, fill},
+};
 use crate::{
     state::{
         boxed::{BoxedMap, BoxedSet},
@@ -12,15 +15,14 @@ use imbl::{OrdMap, OrdSet};
 use quorate_proto::v2::{self, CopyState, PlaceStage};
 use std::sync::Arc;
 
-/// What the copies on one query node take.
+/// Sums over the segments of one partition that query nodes serve.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(super) struct Usage {
-    /// The bytes of all of them, which must fit into its memory.
-    pub(super) bytes: u64,
-    /// The bytes of those that are to stay, by which nodes are compared.
-    pub(super) staying_bytes: u64,
-    pub(super) copies: u64,
-    pub(super) loading: u64,
+pub(crate) struct Served {
+    pub(crate) segments: u64,
+    pub(crate) under_replicated: u64,
+    pub(crate) replicas: u64,
+    pub(crate) colocated: u64,
+    pub(crate) lacking: u64,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -32,16 +34,26 @@ pub(crate) struct Table {
 
     pub(super) all: OrdMap<SegmentId, Arc<v2::Place>>,
     pub(super) by_node: OrdSet<(ParticipantId, CopyState, SegmentId)>,
+    /// The same for the replicas that are [spare](Replica::is_spare), and for those that are [urgent](Replica::is_urgent).
+    spare: OrdSet<(ParticipantId, CopyState, SegmentId)>,
+    urgent: OrdSet<(ParticipantId, CopyState, SegmentId)>,
     pub(super) lacking: BoxedSet<Lacking>,
+    /// The places with two replicas in one failure domain, by how many domains and hosts they cover.
+    pub(super) crowded: BoxedSet<(CollectionId, u32, u32, SegmentId)>,
+    /// The deadlines and backoffs of replicas, and with [`NO_SEGMENT`] the next timer of each node.
+    pub(super) timers: BoxedSet<(u64, ParticipantId, SegmentId)>,
     /// The places that readers know of, by the last change of their route.
     pub(super) by_change: OrdSet<(CollectionId, u64, SegmentId)>,
     pub(super) garbage: BoxedSet<SegmentId>,
     /// The segments that have left the catalog, by their location.
     pub(super) located: OrdSet<(String, SegmentId)>,
-    /// How many segments of each partition a query node serves.
-    served: BoxedMap<PartitionId, u64>,
+    served: BoxedMap<PartitionId, Served>,
     /// How many segments are in the routes without a node, so that reads wait.
     unserved: u64,
+    /// How many segments in the routes have fewer serving replicas than they should.
+    pub(super) under_replicated: u64,
+    /// How many segments that are not in the routes yet lack a node.
+    homeless: u64,
 
     pub(super) nodes: BoxedMap<ParticipantId, v2::QueryNode>,
     usage: BoxedMap<ParticipantId, Usage>,
@@ -49,17 +61,26 @@ pub(crate) struct Table {
     pub(super) by_fill: BoxedSet<(u64, ParticipantId)>,
     pub(super) draining: BoxedSet<ParticipantId>,
     pub(super) gone: BoxedSet<ParticipantId>,
+    /// The nodes that need the reconciler, the most urgent first.
+    pub(super) duties: BoxedSet<(Duty, ParticipantId)>,
 
     pub(super) tenant_nodes: BoxedMap<String, v2::TenantNodes>,
+    /// The memory that the wanted replicas of each collection take.
+    pub(super) wanted_bytes: BoxedMap<CollectionId, u64>,
+    /// How many tenants use each node.
+    pub(super) tenants_on: BoxedMap<ParticipantId, u64>,
     pub(super) search: v2::PlaceSearch,
+    pub(super) reconciliation: v2::Reconciliation,
 }
+
+pub(super) const NO_SEGMENT: SegmentId = SegmentId(0);
 
 /// A segment that lacks replicas: how many it has, its collection, its size, and its ID.
 pub(super) type Lacking = (u32, CollectionId, u64, SegmentId);
 
 /// Whether a copy counts towards the replicas of its segment.
-fn stays(copy: &v2::Copy) -> bool {
-    matches!(copy.state(), CopyState::Loading | CopyState::Loaded)
+pub(super) fn stays(copy: &v2::Copy) -> bool {
+    matches!(copy.state(), CopyState::Queued | CopyState::Loading | CopyState::Loaded)
 }
 
 /// Whether readers are sent to a copy.
@@ -72,10 +93,17 @@ pub(super) fn staying(place: &v2::Place) -> u32 {
     place.copies.iter().filter(|copy| stays(copy)).count() as u32
 }
 
-/// The share of a node's memory that so many bytes take, in billionths.
-pub(super) fn fill(bytes: u64, node: &v2::QueryNode) -> u64 {
-    u64::try_from(u128::from(bytes) * 1_000_000_000 / u128::from(node.memory_bytes.max(1)))
-        .unwrap_or(u64::MAX)
+/// How many copies of a place are in a state.
+pub(super) fn count(place: &v2::Place, state: CopyState) -> u32 {
+    place.copies.iter().filter(|copy| copy.state() == state).count() as u32
+}
+
+/// Whether a place needs another replica. It waits for a node that is away only while it has a replica elsewhere.
+pub(super) fn is_lacking(place: &v2::Place) -> bool {
+    match staying(place) {
+        0 => place.replicas > 0,
+        staying => staying + count(place, CopyState::Away) < place.replicas,
+    }
 }
 
 impl Table {
@@ -93,9 +121,21 @@ impl Table {
         self.nodes.get(&id)
     }
 
-    /// How many segments of a partition a query node serves.
-    pub(crate) fn served(&self, partition: PartitionId) -> u64 {
-        self.served.get(&partition).copied().unwrap_or(0)
+    pub(crate) fn served(&self, partition: PartitionId) -> Served {
+        self.served.get(&partition).copied().unwrap_or_default()
+    }
+
+    /// Whether the replicas of a node that is gone may still count as loaded.
+    pub(crate) fn has_departures(&self) -> bool {
+        self.duties.get_min().is_some_and(|(duty, _)| *duty == Duty::Clear)
+    }
+
+    /// How many loads have options that feature level 10 lacks.
+    pub(crate) fn loads_with_options(&self) -> usize {
+        let has_options = |it: &&v2::CollectionLoad| {
+            !it.required.is_empty() || !it.spread.is_empty() || it.load_timeout_ms != 0
+        };
+        self.loads.values().filter(has_options).count()
     }
 
     /// How many query nodes take or hold segments, how many collections are loaded, and how many segments are garbage.
@@ -103,9 +143,9 @@ impl Table {
         [self.nodes.len() - self.gone.len(), self.loads.len(), self.garbage.len()]
     }
 
-    /// How many segments lack copies.
-    pub(crate) fn lacking(&self) -> usize {
-        self.lacking.len()
+    /// How many segments lack a loaded replica in the routes, or a node before they enter the routes.
+    pub(crate) const fn unsettled(&self) -> usize {
+        (self.under_replicated + self.homeless) as usize
     }
 
     pub(crate) const fn unserved(&self) -> u64 {
@@ -127,9 +167,22 @@ impl Table {
         node: ParticipantId,
         state: CopyState,
     ) -> impl DoubleEndedIterator<Item = SegmentId> {
-        self.by_node
-            .range((node, state, SegmentId(0))..=(node, state, SegmentId(u64::MAX)))
-            .map(|(_, _, id)| *id)
+        segments_in(&self.by_node, (node, state, NO_SEGMENT))
+    }
+
+    /// Like [`on`](Self::on), from a segment on.
+    pub(super) fn next_on(&self, first: (ParticipantId, CopyState, SegmentId)) -> Option<SegmentId> {
+        segments_in(&self.by_node, first).next()
+    }
+
+    /// The newest segment of which a node has a spare replica in this state.
+    pub(super) fn spare_on(&self, node: ParticipantId, state: CopyState) -> Option<SegmentId> {
+        segments_in(&self.spare, (node, state, NO_SEGMENT)).next_back()
+    }
+
+    /// The oldest segment that waits for a node's load queue, and that no node serves or loads.
+    pub(super) fn urgent_on(&self, node: ParticipantId) -> Option<SegmentId> {
+        segments_in(&self.urgent, (node, CopyState::Queued, NO_SEGMENT)).next()
     }
 
     /// A node's key in `by_fill`, if it takes segments.
@@ -138,46 +191,67 @@ impl Table {
         Some((fill(self.usage(id).staying_bytes, node), id))
     }
 
-    /// Changes a node's record or its usage, and keeps `by_fill` in line.
+    /// Changes a node's record or its usage, and keeps the indexes over nodes in line.
     fn with_node(&mut self, id: ParticipantId, change: impl FnOnce(&mut Self)) {
-        let before = self.fill_of(id);
-        change(self);
+        let keys = |table: &Self| {
+            let node = table.nodes.get(&id);
+            let duty = node.and_then(|node| table.usage(id).duty(node));
+            (table.fill_of(id), duty, node.and_then(usage::next_timer))
+        };
 
-        let after = self.fill_of(id);
-        if before != after {
-            replacement(before, after).for_each(|(key, delta)| index(&mut self.by_fill, key, delta));
+        let before = keys(self);
+        change(self);
+        let after = keys(self);
+
+        for (key, delta) in replacement(before.0, after.0).filter(|_| before.0 != after.0) {
+            index(&mut self.by_fill, key, delta);
+        }
+        for (duty, delta) in replacement(before.1, after.1).filter(|_| before.1 != after.1) {
+            index(&mut self.duties, (duty, id), delta);
+        }
+        for (time, delta) in replacement(before.2, after.2).filter(|_| before.2 != after.2) {
+            index(&mut self.timers, (time, id, NO_SEGMENT), delta);
         }
     }
 
-    fn count_copy(&mut self, place: &v2::Place, copy: &v2::Copy, delta: Delta) {
-        let node = ParticipantId(copy.node);
-        index(&mut self.by_node, (node, copy.state(), SegmentId(place.segment)), delta);
+    /// Follows the change of one replica. Most changes of a place leave its other replicas as they are.
+    fn count_replica(&mut self, segment: SegmentId, old: Option<Replica>, new: Option<Replica>) {
+        let Some(node) = old.or(new).map(|it| it.node).filter(|_| old != new) else { return };
+        let changes = |key: fn(&Replica) -> Option<CopyState>| {
+            let (old, new) = (old.as_ref().and_then(key), new.as_ref().and_then(key));
+            replacement(old, new)
+                .filter(move |_| old != new)
+                .map(move |(it, delta)| ((node, it, segment), delta))
+        };
+        changes(|it| Some(it.state)).for_each(|(key, delta)| index(&mut self.by_node, key, delta));
+        changes(|it| it.is_spare.then_some(it.state))
+            .for_each(|(key, delta)| index(&mut self.spare, key, delta));
+        changes(|it| it.is_urgent.then_some(it.state))
+            .for_each(|(key, delta)| index(&mut self.urgent, key, delta));
 
         let mut usage = self.usage(node);
-        usage.bytes = delta.applied_to(usage.bytes, place.memory_bytes);
-        usage.staying_bytes =
-            delta.applied_to(usage.staying_bytes, if stays(copy) { place.memory_bytes } else { 0 });
-        usage.copies = delta.applied_to(usage.copies, 1);
-        usage.loading = delta.applied_to(usage.loading, (copy.state() == CopyState::Loading).into());
+        for (replica, delta) in replacement(old, new) {
+            usage.count(&replica, delta);
+            if replica.due_ms != 0 {
+                index(&mut self.timers, (replica.due_ms, node, segment), delta);
+            }
+        }
         self.with_node(node, |table| set(&mut table.usage, &node, (usage.copies > 0).then_some(usage)));
     }
 
-    /// Adds a place to the indexes, or removes it. `other`: its version before or after that, whose copies stay as they are.
-    fn count_place(&mut self, place: &v2::Place, other: Option<&v2::Place>, delta: Delta) {
+    /// Adds a place to the indexes, or removes it.
+    fn count_place(&mut self, place: &v2::Place, delta: Delta) {
         let id = SegmentId(place.segment);
         let collection = CollectionId(place.collection);
-
-        let unchanged =
-            other.filter(|other| other.memory_bytes == place.memory_bytes).map_or(&[][..], |it| &it.copies);
-        for copy in place.copies.iter().filter(|copy| !unchanged.contains(copy)) {
-            self.count_copy(place, copy, delta);
-        }
 
         if !place.location.is_empty() {
             index(&mut self.located, (place.location.clone(), id), delta);
         }
-        if staying(place) < place.replicas {
+        if is_lacking(place) {
             index(&mut self.lacking, (staying(place), collection, place.memory_bytes, id), delta);
+        }
+        if place.domains != 0 {
+            index(&mut self.crowded, (collection, place.domains, place.hosts, id), delta);
         }
         if place.stage() != PlaceStage::Standby {
             index(&mut self.by_change, (collection, place.changed, id), delta);
@@ -185,16 +259,34 @@ impl Table {
         if place.stage() == PlaceStage::Ended && place.copies.is_empty() {
             index(&mut self.garbage, id, delta);
         }
+
+        let serving = place.copies.iter().filter(|copy| serves(copy)).count() as u64;
         let is_routed = !matches!(place.stage(), PlaceStage::Standby | PlaceStage::Ended);
-        if is_routed && place.replicas > 0 && !place.copies.iter().any(serves) {
-            self.unserved = delta.applied_to(self.unserved, 1);
-        }
+        let is_short = serving < place.replicas.into();
+        self.unserved = delta.applied_to(self.unserved, (is_routed && is_short && serving == 0).into());
+        self.under_replicated = delta.applied_to(self.under_replicated, (is_routed && is_short).into());
+        self.homeless = delta.applied_to(self.homeless, (!is_routed && is_lacking(place)).into());
+
         if place.stage() == PlaceStage::Routed && place.copies.iter().any(serves) {
             let partition = PartitionId(place.partition);
-            let served = delta.applied_to(self.served(partition), 1);
-            set(&mut self.served, &partition, (served > 0).then_some(served));
+            let Served { segments, under_replicated, replicas, colocated, lacking } = self.served(partition);
+            let served = Served {
+                segments: delta.applied_to(segments, 1),
+                under_replicated: delta.applied_to(under_replicated, is_short.into()),
+                replicas: delta.applied_to(replicas, serving),
+                lacking: delta.applied_to(lacking, is_lacking(place).into()),
+                colocated: delta.applied_to(colocated, (place.domains == 1 || place.hosts == 1).into()),
+            };
+            set(&mut self.served, &partition, (served.segments > 0).then_some(served));
         }
     }
+}
+
+fn segments_in(
+    index: &OrdSet<(ParticipantId, CopyState, SegmentId)>,
+    first @ (node, state, _): (ParticipantId, CopyState, SegmentId),
+) -> impl DoubleEndedIterator<Item = SegmentId> {
+    index.range(first..=(node, state, SegmentId(u64::MAX))).map(|(_, _, id)| *id)
 }
 
 impl Record for v2::Place {
@@ -208,11 +300,22 @@ impl Record for v2::Place {
             None => table.all.remove(id),
         };
 
-        if let Some(old) = &old {
-            table.count_place(old, new.as_deref(), Delta::Remove);
+        let (old, new) = (old.as_deref(), new.as_deref());
+        for copy in old.iter().flat_map(|place| &place.copies) {
+            table.count_replica(*id, Replica::of(old, copy.node), Replica::of(new, copy.node));
         }
-        if let Some(new) = &new {
-            table.count_place(new, old.as_deref(), Delta::Add);
+        for copy in new.iter().flat_map(|place| &place.copies) {
+            if old.is_none_or(|old| old.copies.iter().all(|it| it.node != copy.node)) {
+                table.count_replica(*id, None, Replica::of(new, copy.node));
+            }
+        }
+        replacement(old, new).for_each(|(place, delta)| table.count_place(place, delta));
+
+        let wanted = |place: &Self| place.memory_bytes.saturating_mul(place.replicas.into());
+        for (place, delta) in replacement(old, new).filter(|_| old.map(wanted) != new.map(wanted)) {
+            let id = CollectionId(place.collection);
+            let bytes = delta.applied_to(table.wanted_bytes.get(&id).copied().unwrap_or(0), wanted(place));
+            set(&mut table.wanted_bytes, &id, (bytes > 0).then_some(bytes));
         }
     }
 
@@ -288,7 +391,14 @@ impl Record for v2::TenantNodes {
     type Tables = Tables;
 
     fn changed(tables: &mut Tables, tenant: &String, new: Option<Self>) {
-        set(&mut tables.places.tenant_nodes, tenant, new);
+        let table = &mut tables.places;
+        for (record, delta) in replacement(table.tenant_nodes.get(tenant), new.as_ref()) {
+            for node in record.nodes.iter().copied().map(ParticipantId) {
+                let tenants = delta.applied_to(table.tenants_on.get(&node).copied().unwrap_or(0), 1);
+                set(&mut table.tenants_on, &node, (tenants > 0).then_some(tenants));
+            }
+        }
+        set(&mut table.tenant_nodes, tenant, new);
     }
 
     fn stored(tables: &Tables, tenant: &String) -> Option<Self> {
@@ -305,6 +415,18 @@ impl Record for v2::PlaceSearch {
 
     fn stored(tables: &Tables, (): &()) -> Option<Self> {
         Some(tables.places.search)
+    }
+}
+
+impl Record for v2::Reconciliation {
+    type Tables = Tables;
+
+    fn changed(tables: &mut Tables, (): &(), new: Option<Self>) {
+        tables.places.reconciliation = new.unwrap_or_default();
+    }
+
+    fn stored(tables: &Tables, (): &()) -> Option<Self> {
+        Some(tables.places.reconciliation.clone())
     }
 }
 

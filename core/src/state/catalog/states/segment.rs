@@ -97,6 +97,11 @@ pub(crate) fn initial() -> pb::Segment {
     pb::Segment { state: Growing.into(), ..Default::default() }
 }
 
+/// The same for a segment whose file exists already.
+pub(crate) fn registered() -> pb::Segment {
+    pb::Segment { state: Flushed.into(), ..Default::default() }
+}
+
 /// Whether an event has any effect. If not, the caller need not copy the record.
 pub(crate) fn accepts(segment: &pb::Segment, event: Event) -> bool {
     transition(segment.state(), event).1 != Effect::Ignore

@@ -38,29 +38,41 @@ fn a_segment_follows_its_table_and_diagram() {
 #[test]
 fn a_replica_follows_its_table_and_diagram() {
     use replica::{Effect::*, Event::*};
-    use v2::CopyState::{Leaving, Loaded, Loading, Releasing};
+    use v2::CopyState::{Away, Failed, Leaving, Loaded, Loading, Overdue, Queued, Releasing};
 
+    let states = &[Queued, Loading, Overdue, Failed, Loaded, Leaving, Releasing, Away];
     let machine = Machine {
         source: include_str!("replica.rs"),
         initial: replica::initial(ParticipantId(1), Index(1)).state(),
-        states: &[Loading, Loaded, Leaving, Releasing],
+        states,
         transition: replica::transition,
         is_possible: replica::is_possible,
         ignore: Ignore,
         delete: Some(Delete),
     };
-    machine.check(&[
-        ("load reported", LoadReported, &[Loading], Loaded, Update),
-        ("evicted", Evicted, &[Loading], Releasing, Update),
+    let mut rows: Vec<(_, _, &[_], _, _)> = vec![
+        ("admitted", Admitted, &[Queued], Loading, Update),
+        ("load reported", LoadReported, &[Loading, Overdue, Failed], Loaded, Update),
+        ("failure reported", FailureReported, &[Loading, Overdue], Failed, Update),
+        ("deadline", DeadlineMissed, &[Loading], Overdue, Update),
+        ("evicted", Evicted, &[Queued], Queued, Delete),
+        ("evicted", Evicted, &[Away], Away, Delete),
+        ("evicted", Evicted, &[Loading, Overdue], Releasing, Update),
         ("evicted", Evicted, &[Loaded], Leaving, Update),
         ("reinstated", Reinstated, &[Leaving], Loaded, Update),
-        ("surplus", Surplus, &[Loading, Loaded, Leaving], Releasing, Update),
+        ("surplus", Surplus, &[Loading, Overdue, Loaded, Leaving], Releasing, Update),
         ("release reported", ReleaseReported, &[Releasing], Releasing, Delete),
-        ("node gone", NodeGone, &[Loading], Loading, Delete),
-        ("node gone", NodeGone, &[Loaded], Loaded, Delete),
-        ("node gone", NodeGone, &[Leaving], Leaving, Delete),
-        ("node gone", NodeGone, &[Releasing], Releasing, Delete),
-    ]);
+        ("node away", NodeAway, &[Queued, Loading, Loaded, Away], Away, Update),
+        ("node returned", NodeReturned, &[Away], Queued, Update),
+    ];
+    for (label, event, from) in [
+        ("surplus", Surplus, &[Queued, Failed, Away][..]),
+        ("node away", NodeAway, &[Overdue, Failed, Leaving, Releasing]),
+        ("node gone", NodeGone, states),
+    ] {
+        rows.extend(from.chunks(1).map(|state| (label, event, state, state[0], Delete)));
+    }
+    machine.check(&rows);
 }
 
 #[test]

@@ -7,9 +7,10 @@ use super::shortlists::{Rating, Shortlist, Shortlists};
 use crate::{
     limits::{PLACEMENT_CHOICES, PLACEMENT_TIES, PREFERENCE_SCAN, SHORTLIST},
     offer,
+    selector::Condition,
     state::jobs::tables::{
         Tables,
-        demand::{Condition, Demand},
+        demand::Demand,
         hosts::{Host, Hosts},
     },
     types::{ClusterTime, ExecutorId, JobId, TaskKey},

@@ -246,13 +246,52 @@ fn failures(findings: &mut Findings, state: &State) {
 }
 
 fn segments(findings: &mut Findings, state: &State) {
-    let unserved = state.unserved_segments();
+    let v2::ListQueryNodesReply { nodes, unserved, under_replicated, lacking, .. } = state.query_nodes();
     if unserved > 0 {
         findings.critical(
             "segments-unserved",
             format!("reads are blocked because no query node serves {unserved} of the segments"),
             "run `quorate query-node list`; add a node if all nodes are full, or check the log of any node that is stuck loading",
         );
+    }
+    if under_replicated > unserved {
+        findings.warning(
+            "segments-under-replicated",
+            format!(
+                "{} of the segments have fewer loaded replicas than requested",
+                under_replicated - unserved
+            ),
+            match lacking {
+                0 => "stop no query node until they are loaded; `quorate query-node list` shows the progress",
+                _ => "add query nodes or memory, or load the collection with fewer replicas",
+            },
+        );
+    }
+    if lacking > 0 && under_replicated == 0 && !nodes.iter().any(|node| node.loading > 0) {
+        findings.warning(
+            "segments-unassigned",
+            format!("no eligible query node can take a replica of {lacking} of the segments"),
+            "add query nodes or memory, or check the drains and the collections' `--required` selectors",
+        );
+    }
+
+    for node in nodes {
+        let name = format!("query node {} ({})", node.participant, node.name);
+        if node.suspect || node.failing > 0 {
+            findings.warning(
+                "query-node-failing",
+                format!("{name} has trouble loading: {}", node.failure),
+                "check its log and its access to the storage; if loads are only slow, raise `--load-timeout` of `quorate collection load`",
+            );
+        }
+        // While loads are under way, the node is still giving up replicas.
+        if node.used_bytes > node.memory_bytes && node.segments == node.last_replicas {
+            findings.warning(
+                "query-node-overfull",
+                format!("{name} holds {} bytes in {} bytes of memory", node.used_bytes, node.memory_bytes),
+                "add a query node: no other node has memory for the last replicas that this one holds",
+            );
+        }
     }
 }
 

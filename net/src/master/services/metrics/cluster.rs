@@ -53,7 +53,7 @@ fn consensus(page: &mut Page, node: &NodeHandle) {
     page.gauge("quorate_migration_rows_left", "Estimated number of rows remaining in all full loads (leader only)", gauges.migration.rows_left);
     page.gauge("quorate_migration_errors", "Number of subtasks and relays paused by an error (leader only)", gauges.migration.errors);
     page.gauges("quorate_tick_lag_seconds", "Lag of the proxies' and writers' time ticks (leader only)", "of", TickGauges::OF.into_iter().zip(gauges.ticks.lag_seconds));
-    page.gauge("quorate_segments_lacking", "Number of segments with too few replicas on query nodes", gauges.unsettled_segments.0 as u64);
+    page.gauge("quorate_segments_lacking", "Number of segments with too few loaded replicas on query nodes", gauges.unsettled_segments.0 as u64);
     page.gauge("quorate_segments_unserved", "Number of segments that belong to a loaded collection but are not served by any node", gauges.unserved_segments);
     page.gauge("quorate_segments_garbage", "Number of obsolete segments whose files can be deleted", gauges.unsettled_segments.1 as u64);
     page.gauge("quorate_schedules_failing", "Number of scheduled jobs with a failed or skipped run since their last successful run", gauges.failing_schedules);

@@ -246,9 +246,10 @@ groups:
         annotations:
           summary: "The time tick for {{ $labels.of }} in {{ $labels.job }} is {{ $value }} s behind."
           description: >-
-            Reads are blocked, and segments are not being flushed. Run `quorate tick show` to find the participant or
-            channel that is blocking the tick. Restart the participant, or remove it with `quorate participant remove`.
-            The tick advances when the participant's lease expires. If a channel has no owner, start a writer.
+            Consistent reads and flushes of some or all collections are blocked. Run `quorate tick show` to find the
+            participant or channel that is blocking the tick. Restart the participant, or remove it with
+            `quorate participant remove`. The tick advances when the participant's lease expires. If a channel has no
+            owner, start a writer.
 
       - alert: QuorateSegmentsUnserved
         expr: max by (job) (quorate_segments_unserved{job=~"quorate.*"}) > 0
@@ -257,18 +258,19 @@ groups:
         annotations:
           summary: "Reads in {{ $labels.job }} are blocked by {{ $value }} segments that are not on any query node."
           description: >-
-            Run `quorate query-node list`. If all query nodes are full, add a node. If a node is stuck loading, check
-            its log for a missing or corrupt file.
+            Run `quorate query-node list`. If all query nodes are full, add a node. If a node has trouble loading,
+            the list shows the reason, such as a missing or corrupt file.
 
       - alert: QuorateSegmentsLackCopies
         expr: max by (job) (quorate_segments_lacking{job=~"quorate.*"}) > 0
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: "Cluster {{ $labels.job }} has {{ $value }} under-replicated segments."
+          summary: "Cluster {{ $labels.job }} has {{ $value }} segments with too few loaded replicas."
           description: >-
-            Check `quorate query-node list` for full, drained or missing nodes. Add query nodes, reduce the replica
-            count with `quorate collection load`, or unload a collection with `quorate collection release`.
+            Check `quorate query-node list --wide` for nodes that are failing, drained or away, and stop no node unless
+            `quorate query-node can-stop` allows it. If the nodes are full, add query nodes, reduce the replica count
+            with `quorate collection load`, or unload a collection with `quorate collection release`.
 
   - name: quorate-migration
     rules:

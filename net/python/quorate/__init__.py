@@ -8,6 +8,7 @@ from .messages import Message
 from .participant import Participant, Role
 from .proxy import Proxy
 from .query_node import QueryNode
+from .reader import Reader
 from .routes import Routes
 from .writer import Batch, Writer
 
@@ -27,6 +28,7 @@ __all__ = [
     "Patience",
     "Proxy",
     "QueryNode",
+    "Reader",
     "Refused",
     "Role",
     "Routes",

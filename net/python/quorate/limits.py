@@ -33,11 +33,17 @@ SILENCE_SECONDS = {"v1/feeds/watch": 3.0, "v2/routes/watch": 3.0, "v2/collection
 # How many calls of one callback of a writer or query node run at a time: the default, and the most.
 THREADS = 4
 MOST_THREADS = 256
-# The pause after a callback has failed, before it is called for the same segment or channel again.
+# The pause before a failed callback, a refused watch of routes or a join with a taken identity is tried again.
 RETRY_SECONDS = 1.0
 # How long a read waits at a writer for its tick.
 TICK_SECONDS = 2.0
-# The masters' limits for a report: the items in one list, a position in a row log, and a segment's location.
+# How many failed loads a query node remembers: more than the masters ever list at once.
+FAILED_LOADS = 1_000
+# How many of a channel's discarded segments a writer remembers, to tell whether a stale read needs them.
+FORGOTTEN_SEGMENTS = 1_000
+# The masters' limits for a report: the items in one list, a position in a row log, a segment's location, and the
+# reason for a failed load.
 REPORT_ITEMS = 1_000
 POSITION_BYTES = 256
 LOCATION_BYTES = 256
+REASON_BYTES = 256

@@ -5,6 +5,7 @@ import threading
 from collections.abc import Callable, Sequence
 from typing import Self
 
+from . import limits
 from .client import log
 from .errors import Code, Refused, Unavailable
 from .messages import ChannelProgress, HeartbeatReply
@@ -25,6 +26,8 @@ class Member(ProcessBound, abc.ABC):
         self._participant = participant
         self._failure: Exception | None = None
         self._leaving = threading.Event()
+        # Ends the pause between two heartbeats.
+        self._woken = threading.Event()
         self._heartbeats = threading.Thread(target=self._beat, name=f"heartbeats of {name}", daemon=True)
 
     def wait(self) -> None:
@@ -40,6 +43,7 @@ class Member(ProcessBound, abc.ABC):
 
         # A heartbeat that is still under way would renew a lease that the cluster no longer waits for.
         self._leaving.set()
+        self._woken.set()
         self._heartbeats.join()
         self._participant.leave()
 
@@ -53,8 +57,17 @@ class Member(ProcessBound, abc.ABC):
     def _step(self) -> None:
         """Sends one heartbeat, and acts on the reply."""
 
+    def _pause(self) -> float:
+        return self._participant.until_due()
+
+    def _waits_for_turn(self) -> bool:
+        """Waits until the next heartbeat is due. Returns false if the participant leaves instead."""
+        self._woken.wait(self._pause())
+        self._woken.clear()
+        return not self._leaving.is_set()
+
     def _beat(self) -> None:
-        while not self._leaving.wait(self._participant.until_due()):
+        while self._waits_for_turn():
             try:
                 self._step()
             except Exception as error:
@@ -68,10 +81,11 @@ class Member(ProcessBound, abc.ABC):
 
 
 class Assignee(Member):
-    """It holds only what the masters assign to it, so after a removal it can join again with empty memory."""
+    """It holds only what the masters assign to it, so after a removal it can join again."""
 
-    def __init__(self, name: str, join: Callable[[], Participant], pools: Sequence[Workers]) -> None:
-        super().__init__(name, join())
+    def __init__(self, name: str, join: Callable[[int], Participant], pools: Sequence[Workers]) -> None:
+        """`join` takes the id of the process's former registration, or 0."""
+        super().__init__(name, join(0))
         self._join = join
         self._pools = pools
 
@@ -97,11 +111,32 @@ class Assignee(Member):
                 raise
 
             log.warning("participant %d joins again: %s", self.id, refusal)
-            self._discard_all()
-            self._participant = self._join()
-            self.id = self._participant.id
+            self._stop_serving()
+            self._join_again()
         else:
             self._follow(reply)
+
+    def _stop_serving(self) -> None:
+        """Gives up the assignments of a registration that has ended."""
+        self._discard_all()
+
+    def _join_again(self) -> None:
+        """If another process has the identity, this waits until that process has stopped."""
+        has_warned = False
+
+        while not self._leaving.is_set():
+            try:
+                self._participant = self._join(self.id)
+            except Refused as refusal:
+                if refusal.code is not Code.ALREADY_EXISTS:
+                    raise
+                if not has_warned:
+                    log.warning("participant %d waits until its identity is free: %s", self.id, refusal)
+                has_warned = True
+                self._leaving.wait(limits.RETRY_SECONDS)
+            else:
+                self.id = self._participant.id
+                return
 
     def _beat(self) -> None:
         super()._beat()

@@ -1,6 +1,6 @@
 """The types of the messages that the client itself deals in. The .proto files explain their fields."""
 
-from typing import Any, TypedDict
+from typing import Any, NotRequired, TypedDict
 
 # Any request or reply. Its numbers are `int`, its bytes `bytes`, and its enums names.
 Message = dict[str, Any]
@@ -36,6 +36,13 @@ class CopyAssignment(TypedDict):
     partition: int
     rows: int
     location: str
+    # The masters' estimate. Masters of version 0.4.0 send none.
+    memory_bytes: NotRequired[int]
+
+
+class CollectionTick(TypedDict):
+    collection: int
+    tick: int
 
 
 class HeartbeatReply(TypedDict):
@@ -47,6 +54,8 @@ class HeartbeatReply(TypedDict):
     report: list[Ownership]
     load: list[CopyAssignment]
     release: list[CopyKey]
+    ticks: list[CollectionTick]
+    more_loads: bool
 
 
 class Route(TypedDict):

@@ -2,20 +2,30 @@
 
 import contextlib
 import threading
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from . import limits
 from .client import Client
 from .errors import LeaseLost
 from .member import Member
-from .participant import Participant, Role
+from .participant import Participant, Role, collection_names
 
 
 class Proxy(Member):
     """It joins when it is made, and a thread of its own sends its heartbeats. Threads may share it."""
 
-    def __init__(self, client: Client, name: str, *, address: str = "", lease: float = limits.LEASE_SECONDS) -> None:
-        super().__init__(name, Participant(client, Role.PROXY, name, address=address, lease=lease))
+    def __init__(
+        self,
+        client: Client,
+        name: str,
+        *,
+        address: str = "",
+        lease: float = limits.LEASE_SECONDS,
+        collections: Sequence[str] = (),
+    ) -> None:
+        """`collections`: the names of the only ones that it writes to, and whose ticks it holds back. Default: all."""
+        self._collections = names = collection_names(collections)
+        super().__init__(name, Participant(client, Role.PROXY, name, address=address, lease=lease, collections=names))
         self._client = client
 
         self._lock = threading.Lock()
@@ -25,12 +35,17 @@ class Proxy(Member):
         self._heartbeats.start()
 
     @contextlib.contextmanager
-    def write(self) -> Iterator[int]:
+    def write(self, collection: str | None = None) -> Iterator[int]:
         """Gives a timestamp that no tick passes until the block ends: append the rows to the row log in it.
 
         Acknowledge them only after the block. If it raises `LeaseLost`, writers may have passed them.
+        A proxy with `collections` must name the `collection` of the rows.
         """
         self._check_process()
+        # No writer of another collection waits for this proxy, so acknowledged rows would be discarded.
+        if self._collections and collection not in self._collections:
+            raise ValueError(f"collection is {collection!r}: this proxy writes only to {', '.join(self._collections)}")
+
         with self._lock:
             hold = self._reached
             self._holds.append(hold)

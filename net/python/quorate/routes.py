@@ -1,5 +1,8 @@
 """Who serves each segment of a loaded collection."""
 
+import copy
+from typing import Self
+
 from .messages import ChannelRoute, Message, Route
 
 
@@ -21,6 +24,12 @@ class Routes:
         self.newest = 0
         # An owner refuses a read if it has forgotten rows at a later version.
         self.version = 0
+
+    def copy(self) -> Self:
+        """Routes that later calls of `apply` on these do not change."""
+        other = copy.copy(self)
+        other.segments, other.addresses = dict(self.segments), dict(self.addresses)
+        return other
 
     def apply(self, reply: Message) -> None:
         if reply["reset"]:

@@ -49,6 +49,26 @@ class _Channel(Generic[T]):
     tick: int = 0
     segments: dict[int, _Segment[T]] = dataclasses.field(default_factory=dict)
     is_asked_to_report: bool = False
+    # The collection's highest tick in any heartbeat's reply: the row log has all rows below it.
+    written_below: int = 0
+    # The segments that it has forgotten since `oldest_version`, each with the version at which it did.
+    forgotten: dict[int, int] = dataclasses.field(default_factory=dict)
+    oldest_version: int = dataclasses.field(init=False)
+
+    def __post_init__(self) -> None:
+        self.oldest_version = self.version
+
+    def forget(self, number: int, version: int) -> None:
+        del self.segments[number]
+        self.version = self.forgotten[number] = version
+
+        if len(self.forgotten) > limits.FORGOTTEN_SEGMENTS:
+            self.oldest_version = max(self.oldest_version, self.forgotten.pop(next(iter(self.forgotten))))
+
+    def still_has(self, version: int, is_asked: Callable[[int], bool]) -> bool:
+        """Whether it has all that older routes ask of it. They may already lead to query nodes for the rest."""
+        lacks = any(since > version and is_asked(number) for number, since in self.forgotten.items())
+        return version >= self.oldest_version and not lacks
 
     def progress(self) -> ChannelProgress:
         storing = sum(segment.is_storing for segment in self.segments.values())
@@ -110,16 +130,17 @@ class Writer(Assignee, Generic[T]):
 
         self._changed = threading.Condition()
         self._channels: dict[str, _Channel[T]] = {}
-        self._proxies_tick = 0
 
-        join = functools.partial(Participant, client, Role.WRITER, name, address=address, lease=lease)
+        def join(_: int) -> Participant:
+            return Participant(client, Role.WRITER, name, address=address, lease=lease)
+
         super().__init__(name, join, [self._readers, self._storers])
 
     def rows(
         self,
         ownership: Ownership,
         *,
-        timestamp: int,
+        timestamp: int | None,
         version: int,
         segments: Iterable[int],
         newest: int,
@@ -127,28 +148,35 @@ class Writer(Assignee, Generic[T]):
     ) -> list[T]:
         """The data of the batches that this writer serves according to a reader's routes, or else `NotServed`.
 
-        It includes all rows below `timestamp`, and may include later ones.
+        It includes all rows below `timestamp`, and may include later ones. `None` asks for a stale read, which
+        takes the rows that the writer has now.
         """
         self._check_process()
         name = _name(ownership)
         listed = {_whole_number("a segment", it) for it in segments}
+        # A channel has no tick until its row log was read to the end once, and may lack rows of any age until then.
+        needed = 1 if timestamp is None else timestamp
 
         def is_decided() -> bool:
-            return name not in self._channels or self._channels[name].tick >= timestamp
+            return name not in self._channels or self._channels[name].tick >= needed
+
+        def is_asked(segment: int) -> bool:
+            return segment > newest or segment in listed
 
         with self._changed:
             if not self._changed.wait_for(is_decided, timeout):
-                raise NotServed(f"the tick of {name} is still below {timestamp}")
+                raise NotServed(f"the tick of {name} is still below {needed}")
 
             # After the wait: the channel may have moved meanwhile, or handed a segment over.
             channel = self._channels.get(name)
             if channel is None:
                 raise NotServed(f"writer {self.id} does not own {name}")
-            if version < channel.version:
+            # A stale read may be unable to get newer routes.
+            if version < channel.version and not (timestamp is None and channel.still_has(version, is_asked)):
                 raise NotServed(f"the routes have version {version}: rows have left {name} at {channel.version}")
 
             # Query nodes answer for the others.
-            served = (it for number, it in channel.segments.items() if number > newest or number in listed)
+            served = (it for number, it in channel.segments.items() if is_asked(number))
             return [data for segment in served for data in segment.data]
 
     def _progress(self) -> list[ChannelProgress]:
@@ -164,9 +192,10 @@ class Writer(Assignee, Generic[T]):
                 channel: _Channel[T] = _Channel(it["ownership"], self.id, it["checkpoint"], it["version"])
                 self._channels[_name(it["ownership"])] = channel
 
-            self._proxies_tick = reply["proxies_tick"]
+            ticks = {it["collection"]: it["tick"] for it in reply["ticks"]}
             asked = set(map(_name, reply["report"]))
             for name, channel in self._channels.items():
+                channel.written_below = ticks.get(channel.ownership["collection"], reply["proxies_tick"])
                 channel.is_asked_to_report = name in asked
                 self._readers.submit(f"read and report {name}", functools.partial(self._advance, name))
             self._changed.notify_all()
@@ -174,10 +203,11 @@ class Writer(Assignee, Generic[T]):
     def _advance(self, name: str) -> None:
         """Only one call runs for a channel at a time, so its reads and reports are in order."""
         with self._changed:
+            channel = self._channels.get(name)
+            if channel is None:
+                return
             # The tick must be known before the row log is read: only then are all rows below it in the log.
-            channel, tick = self._channels.get(name), self._proxies_tick
-        if channel is None:
-            return
+            tick = channel.written_below
 
         found, position = self._read(channel.ownership, channel.position)
         batches = _checked(found, position)
@@ -212,8 +242,7 @@ class Writer(Assignee, Generic[T]):
             for it in report["segments"]:
                 channel.segments[it["segment"]].is_storing = it["segment"] in to_store
             for number in reply["forget"]:
-                del channel.segments[number]
-                channel.version = reply["version"]
+                channel.forget(number, reply["version"])
 
     def _flush(self, channel: _Channel[T], number: int) -> None:
         with self._changed:

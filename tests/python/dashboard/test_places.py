@@ -17,8 +17,13 @@ def join(cluster: Backend, role: str, name: str, **more: Any) -> str:
     return cluster.call("/v2/participants/join", **request)["id"]
 
 
-def join_node(cluster: Backend, name: str) -> str:
-    return join(cluster, "QUERY_NODE", name, memory_bytes=1 << 30, address="127.0.0.1:1")
+def join_node(cluster: Backend, name: str, **more: Any) -> str:
+    return join(cluster, "QUERY_NODE", name, memory_bytes=1 << 30, address="127.0.0.1:1", **more)
+
+
+def join_zone(cluster: Backend, name: str, zone: str) -> str:
+    labels = [{"name": "zone", "value": zone}, {"name": "host", "value": f"host-{name}"}]
+    return join_node(cluster, name, labels=labels, identity=name, restart_grace_ms=600_000)
 
 
 def beat(cluster: Backend, participant: str, **more: Any) -> Any:
@@ -138,7 +143,7 @@ def test_query_nodes_are_shown_and_drained(tab: Tab, cluster: Backend) -> None:
 
     first = join_node(cluster, MARKUP)
     row = tab.rows("Query nodes", MARKUP)
-    cells = [MARKUP, first, "loading", "128 KiB of 1 GiB", "2", "2", "127.0.0.1:1", "Drain"]
+    cells = [MARKUP, first, "loading", "128 KiB of 1 GiB", "2", "2 left", "127.0.0.1:1", "Drain"]
     expect(row.locator("td")).to_have_text(cells)
     expect(tab.main).not_to_contain_text("Too few replicas")
     obey(cluster, first)
@@ -156,6 +161,75 @@ def test_query_nodes_are_shown_and_drained(tab: Tab, cluster: Backend) -> None:
     expect(column(tab, "Query nodes", "State")).to_have_text(["drained", "ready"])
     tab.act(row, "Undrain", "/v2/query-nodes/drain")
     assert not cluster.call("/v2/query-nodes/list")["nodes"][0]["draining"]
+
+
+def test_replicas_are_shown_by_zone_while_nodes_load_and_are_away(tab: Tab, cluster: Backend) -> None:
+    create(cluster, "photos")
+    first, second = join_zone(cluster, "first", "north"), join_zone(cluster, "second", MARKUP)
+    quorate(cluster, "collection load photos --replicas 2 --spread zone --required zone --load-timeout 1h")
+    for location in "ab":
+        quorate(cluster, f"segment register photos {location} --rows 128")
+    until("all loads", lambda: all(len(beat(cluster, it)["load"]) == 2 for it in (first, second)))
+    obey(cluster, first)
+
+    tab.go("segments/photos")
+    expect(fact(tab, "Loaded replicas")).to_have_text("2 of 4")
+    expect(fact(tab, "Too few replicas")).to_have_text("2 segments")
+    expect(fact(tab, "Constraints")).to_have_text("zone")
+    expect(column(tab, "Segments", "Served by")).to_have_text(["first (north)"] * 2)
+    expect(column(tab, "Segments", "Other replicas")).to_have_text([f"loading second ({MARKUP})"] * 2)
+    tab.fits("replicas")
+
+    tab.go("segments")
+    tab.shows("Waiting for replicas of 2 segments")
+    cells = [MARKUP, "1", "2 KiB of 1 GiB", "0", "2 left", "north", "1", "2 KiB of 1 GiB", "2", ""]
+    expect(tab.rows("Failure domains").locator("td")).to_have_text(cells)
+    obey(cluster, second)
+    expect(column(tab, "Failure domains", "Loaded replicas")).to_have_text(["2", "2"])
+    tab.page.get_by_role("combobox", name="Group by").select_option("host")
+    expect(column(tab, "Failure domains", "Domain")).to_have_text(["host-first", "host-second"])
+
+    cluster.call("/v1/participants/remove", id=second, stopped=True)
+    expect(column(tab, "Query nodes", "State")).to_have_text(["ready", "away"])
+    expect(column(tab, "Failure domains", "Problems")).to_have_text(["", "1 away"])
+    tab.fits("away")
+    tab.go("segments/photos")
+    expect(column(tab, "Segments", "Other replicas")).to_have_text([f"away second ({MARKUP})"] * 2)
+
+    tab.go("segments")
+    tab.act(tab.rows("Query nodes", "away"), "Reassign", "/v2/query-nodes/drain")
+    expect(column(tab, "Query nodes", "State")).to_have_text(["ready"])
+
+    obey(cluster, join_zone(cluster, "third", "north"))
+    tab.go("segments/photos")
+    expect(fact(tab, "Loaded replicas")).to_have_text("4 of 4")
+    expect(fact(tab, "In one failure domain")).to_have_text("2 segments")
+    expect(column(tab, "Segments", "Other replicas")).to_have_count(0)
+
+
+def test_a_node_that_fails_to_load_is_shown_with_its_reason(tab: Tab, cluster: Backend) -> None:
+    create(cluster, "photos")
+    node = join_node(cluster, "broken")
+    quorate(cluster, "collection load photos --load-timeout 1h")
+    quorate(cluster, "segment register photos file --rows 1")
+
+    def fails_until(seen: Locator) -> None:
+        """The masters ask the node again after each backoff."""
+
+        def look() -> bool:
+            failed = [{"copy": it["copy"], "reason": MARKUP} for it in beat(cluster, node)["load"]]
+            if failed:
+                cluster.call("/v2/query-nodes/report", participant=node, failed=failed)
+            return seen.count() > 0
+
+        until("the failure is shown", look)
+
+    tab.go("segments")
+    fails_until(tab.rows("Failing loads", MARKUP))
+    fails_until(tab.rows("Query nodes", "failing"))
+    tab.fits("failing")
+    tab.go("segments/photos")
+    fails_until(tab.rows("Segments", "failed broken"))
 
 
 def test_a_stuck_tick_is_shown_above_every_view(tab: Tab, cluster: Backend) -> None:

@@ -1,16 +1,17 @@
 """Masters for the tests of the Python client and of its example."""
 
 import contextlib
+import subprocess
 from collections.abc import Iterator
 
 import quorate
 from cluster import Cluster, Master
-from members import SOON, wait_until
+from members import SOON, run, wait_until
 
 # A busy machine must not fail a call.
 PATIENT = quorate.Patience(total=SOON)
-# The first feature level with channels and routes.
-LEVEL = 10
+# The first feature level with identities of query nodes, and ticks of collections.
+LEVEL = 11
 
 
 class Serving(Cluster):
@@ -21,6 +22,9 @@ class Serving(Cluster):
     def leader(self) -> Master:
         node = wait_until("a leader", lambda: self.client.call("v1/cluster/leader")["leader"])
         return self.masters[node - 1]
+
+    def quorate(self, *words: object, check: bool = True) -> subprocess.CompletedProcess[str]:
+        return run(self.program, "--endpoints", self.endpoints, "--timeout", f"{SOON}s", *words, check=check)
 
 
 @contextlib.contextmanager

@@ -312,3 +312,31 @@ def test_a_member_that_has_left_serves_nothing_and_ends_its_threads(store):
     with pytest.raises(quorate.NotServed):
         store.node.segments([segment])
     wait_until("no callback thread is left", lambda: not any("callbacks" in it.name for it in threading.enumerate()))
+
+
+def test_a_stale_read_takes_old_routes_unless_their_rows_have_left_the_writer(store):
+    def stale_read(routes):
+        channel = routes["channels"][0]
+        read = {"segments": channel["segments"], "version": routes["version"], "newest": routes["newest"]}
+        return store.writer.rows(channel["status"]["ownership"], timestamp=None, **read)
+
+    def is_refused():
+        try:
+            assert stale_read(growing) == ["a"]
+        except quorate.NotServed:
+            return True
+
+    # The writer hears of the hand-over only after a report, and it cannot report while it is reading.
+    resume = threading.Event()
+    store.before["load"] = lambda _: store.before.update(read=lambda _: not resume.wait(SOON))
+    segment = store.insert(0, "a")
+    assert store.search() == ["a"]
+    growing = store.routes()
+    store.seal()
+    wait_until("the segment is loaded", lambda: store.loaded() == {segment})
+    loaded = store.routes()
+    store.client.call("v1/key-value-store/put", key=b"a later version", value=b"")
+
+    resume.set()
+    wait_until("the writer has forgotten the rows", is_refused)
+    assert stale_read(loaded) == []

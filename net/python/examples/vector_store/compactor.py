@@ -3,12 +3,11 @@
 import collections
 import time
 import uuid
-from collections.abc import Iterator
 
 import limits
 import numpy as np
 import storage
-from process import Process, log
+from process import Process, log, pages
 from quorate import Code, Message, Refused, Unavailable
 
 
@@ -35,7 +34,7 @@ class Compactor:
     def step(self) -> None:
         # Only segments of one partition and channel can be merged.
         groups = collections.defaultdict(list)
-        for segment in self.pages("v1/segments/list", "segments", "id"):
+        for segment in pages(self.client, "v1/segments/list", "segments", "id"):
             if segment["state"] == "SEGMENT_STATE_FLUSHED":
                 groups[segment["partition"], segment["channel"]].append(segment)
 
@@ -47,13 +46,6 @@ class Compactor:
                 log.info("cannot merge now: %s", refusal)
 
         self.collect_garbage()
-
-    def pages(self, route: str, items: str, key: str) -> Iterator[Message]:
-        after, more = 0, True
-        while more:
-            page = self.client.call(route, after=after, limit=limits.PAGE)
-            yield from page[items]
-            after, more = max((it[key] for it in page[items]), default=after), page["more"]
 
     def compact(self, group: list[Message]) -> None:
         """Merges as many of the smallest segments as fit into one."""
@@ -87,7 +79,7 @@ class Compactor:
         log.info("has merged the segments %s into %d", segments, merged["id"])
 
     def collect_garbage(self) -> None:
-        listed = list(self.pages("v2/segments/list-garbage", "garbage", "segment"))
+        listed = list(pages(self.client, "v2/segments/list-garbage", "garbage", "segment"))
         now = time.monotonic()
         self.listed_at = {it["segment"]: self.listed_at.get(it["segment"], now) for it in listed}
 

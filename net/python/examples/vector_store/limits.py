@@ -16,6 +16,10 @@ SEARCH_PAUSE_SECONDS = 0.05
 # How long a proxy waits for any answer: longer than a writer waits for the tick of a search.
 ANSWER_SECONDS = 3.0
 
+# How long a repair waits for the flush, which the masters end after a minute; and for a registered segment's load.
+FLUSH_SECONDS = 70.0
+LOAD_SECONDS = 60.0
+
 # The most channels that the masters give to one writer.
 CHANNELS = 4_096
 # Items in one request or page, and segments in one compaction: the masters take no more.

@@ -3,8 +3,10 @@
 import dataclasses
 import logging
 import pathlib
+from collections.abc import Iterator
 
-from quorate import Client
+import limits
+from quorate import Client, Message
 
 log = logging.getLogger("store")
 
@@ -16,3 +18,11 @@ class Process:
     name: str
     # In seconds.
     lease: float
+
+
+def pages(client: Client, route: str, items: str, key: str, **request: object) -> Iterator[Message]:
+    after, more = 0, True
+    while more:
+        page = client.call(route, after=after, limit=limits.PAGE, **request)
+        yield from page[items]
+        after, more = max((it[key] for it in page[items]), default=after), page["more"]

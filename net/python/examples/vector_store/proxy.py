@@ -4,9 +4,8 @@ import collections
 import math
 import random
 import sys
-import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import TypeVar
 
 import limits
@@ -16,7 +15,7 @@ import storage
 import wire
 from process import Process, log
 from quorate import Message
-from rows import row_type
+from rows import Hit, row_type
 from wire import NotNow
 
 T = TypeVar("T")
@@ -47,16 +46,14 @@ class Proxy:
         self.collection = Collection(process, name)
 
         self.me: quorate.Proxy | None = None
-        self.routes = quorate.Routes()
-        self.routes_lock = threading.Lock()
+        self.reader = quorate.Reader(self.client, name)
 
     def run(self, listen: str) -> None:
-        process = self.process
         server = wire.Server(listen, {"/insert": self.insert, "/search": self.search})
         server.start()
 
         for _ in range(limits.JOINS):
-            with quorate.Proxy(self.client, process.name, address=server.address, lease=process.lease) as self.me:
+            with self.join(server.address) as self.me:
                 try:
                     self.me.wait()
                 except quorate.Refused as refusal:
@@ -65,6 +62,18 @@ class Proxy:
                     log.warning("joins again: %s", refusal)
 
         sys.exit(f"error: the cluster has removed this proxy {limits.JOINS} times")
+
+    def join(self, address: str) -> quorate.Proxy:
+        """It names its collection, so that its crash holds up no other collection."""
+        name, lease = self.process.name, self.process.lease
+        try:
+            return quorate.Proxy(self.client, name, address=address, lease=lease, collections=[self.name])
+        except quorate.Refused as refusal:
+            if refusal.code not in (quorate.Code.INVALID, quorate.Code.PRECONDITION):
+                raise
+            # The cluster is below feature level 11.
+            log.info("joins for all collections: %s", refusal)
+            return quorate.Proxy(self.client, name, address=address, lease=lease)
 
     def on_collection(self, action: Callable[[Collection], T]) -> T:
         """If the action is rejected, and the name has a new collection by now, it is repeated with that one."""
@@ -95,7 +104,7 @@ class Proxy:
         for _ in range(limits.ASSIGNMENTS):
             rows["segment"], expires = self.assign(collection, channel, len(rows))
 
-            with self.me.write() as timestamp:
+            with self.me.write(self.name) as timestamp:
                 if timestamp >= expires:
                     continue
                 rows["timestamp"] = timestamp
@@ -116,57 +125,59 @@ class Proxy:
             raise quorate.Refused(quorate.Code[refusal["code"].removeprefix("REFUSAL_CODE_")], refusal["message"])
         return [room["segment"] for room in assignment["rooms"] for _ in range(room["rows"])], reply["expires"]
 
-    def search(self, vector: list[float], count: int = 10) -> list[Message]:
-        """The nearest rows among all that were acknowledged before the call."""
+    def search(self, vector: list[float], count: int = 10, stale: bool = False) -> list[Message]:
+        """The nearest rows among all that were acknowledged before the call.
+
+        A stale search may miss the newest rows. It waits for no proxy, and needs no master.
+        """
         if not isinstance(count, int) or not 1 <= count <= limits.NEIGHBOURS:
             raise ValueError(f"count is {count}: it must be 1 to {limits.NEIGHBOURS}")
+        if not isinstance(stale, bool):
+            raise ValueError(f"stale is {stale!r}: it must be true or false")
 
         query = {"vector": self.on_collection(lambda collection: collection.checked(vector)), "count": count}
-        timestamp = self.client.timestamp()
+        timestamp = None if stale else self.client.timestamp()
         deadline = time.monotonic() + limits.SEARCH_SECONDS
-        pause = 0.0
+        failures: collections.Counter[str] = collections.Counter()
 
         while True:
             try:
-                parts = self.plan(timestamp)
-                hits = [hit for address, part in parts for hit in wire.ask(address, "/search", query | part)]
+                hits = []
+                for address, part in plan(self.reader.routes(stale=stale), timestamp, failures):
+                    hits += ask(address, query | part, failures)
                 return [{"id": row, "distance": math.sqrt(square)} for square, row in sorted(hits)[:count]]
-            except NotNow:
+            except (NotNow, quorate.NotServed):
                 if time.monotonic() >= deadline:
                     raise
 
-            # Old routes are refused and never give a wrong answer, so they are kept until that happens.
-            time.sleep(pause)
-            pause = limits.SEARCH_PAUSE_SECONDS
-            self.refresh()
+            time.sleep(limits.SEARCH_PAUSE_SECONDS)
 
-    def plan(self, timestamp: int) -> list[tuple[str, Message]]:
-        """Whom to ask for what, so that each row is seen once. All of it is from one state of the routes."""
-        with self.routes_lock:
-            routes = self.routes
-            if not routes.complete:
-                raise NotNow("the routes are not complete")
 
-            by_node = collections.defaultdict(list)
-            for segment, route in routes.segments.items():
-                if not route["nodes"]:
-                    raise NotNow(f"no query node holds segment {segment}")
-                by_node[random.choice(route["nodes"])].append(segment)
-            parts: list[tuple[str, Message]] = [
-                (routes.addresses[node], {"segments": segments}) for node, segments in by_node.items()
-            ]
+def ask(address: str, request: Message, failures: collections.Counter[str]) -> list[Hit]:
+    try:
+        return [(square, row) for square, row in wire.ask(address, "/search", request)]
+    except NotNow:
+        failures[address] += 1
+        raise
 
-            read = {"timestamp": timestamp, "version": routes.version, "newest": routes.newest}
-            for channel in routes.channels:
-                status = channel["status"]
-                if not status["writer"]:
-                    raise NotNow(f"no writer owns channel {status['ownership']['channel']}")
-                part = {**read, "ownership": status["ownership"], "segments": channel["segments"]}
-                parts.append((status["writer_address"], part))
 
-            return parts
+def plan(routes: quorate.Routes, timestamp: int | None, failures: Mapping[str, int]) -> list[tuple[str, Message]]:
+    """Whom to ask for what, so that each row is seen once."""
+    by_node = collections.defaultdict(list)
+    for segment, route in routes.segments.items():
+        if not route["nodes"]:
+            raise NotNow(f"no query node holds segment {segment}")
+        # A dead node stays in the routes until its lease ends, and for as long as the masters are down.
+        addresses = (routes.addresses[node] for node in route["nodes"])
+        by_node[min(addresses, key=lambda it: (failures.get(it, 0), random.random()))].append(segment)
+    parts: list[tuple[str, Message]] = [(address, {"segments": segments}) for address, segments in by_node.items()]
 
-    def refresh(self) -> None:
-        with self.routes_lock:
-            reply = self.client.call("v2/routes/get", collection=self.name, after=self.routes.position)
-            self.routes.apply(reply)
+    read = {"timestamp": timestamp, "version": routes.version, "newest": routes.newest}
+    for channel in routes.channels:
+        status = channel["status"]
+        if not status["writer"]:
+            raise NotNow(f"no writer owns channel {status['ownership']['channel']}")
+        part = {**read, "ownership": status["ownership"], "segments": channel["segments"]}
+        parts.append((status["writer_address"], part))
+
+    return parts

@@ -1,5 +1,7 @@
 """A query node: holds the segments that the masters give it, and searches in them."""
 
+from typing import Any
+
 import quorate
 import storage
 import wire
@@ -8,7 +10,9 @@ from quorate.messages import CopyAssignment
 from rows import Hit, Rows, nearest
 
 
-def run(process: Process, listen: str, memory_bytes: int) -> None:
+def run(process: Process, listen: str, **options: Any) -> None:
+    """`options`: those of `quorate.QueryNode`."""
+
     def load(assignment: CopyAssignment) -> tuple[Rows, int]:
         rows = storage.load(process.directory / assignment["location"])
         return rows, rows.nbytes
@@ -18,7 +22,7 @@ def run(process: Process, listen: str, memory_bytes: int) -> None:
 
     server = wire.Server(listen, {"/search": search})
     with quorate.QueryNode(
-        process.client, process.name, load=load, memory_bytes=memory_bytes, address=server.address, lease=process.lease
+        process.client, process.name, load=load, address=server.address, lease=process.lease, **options
     ) as node:
         server.start()
         node.wait()

@@ -43,7 +43,7 @@ function condition({ label, comparison, values }) {
 }
 
 /** @param {Selector[]} selectors */
-const conditions = (selectors = []) => selectors.length > 0 && code(selectors.map(condition).join("; "));
+export const conditions = (selectors = []) => selectors.length > 0 && code(selectors.map(condition).join("; "));
 
 /** A length of time in the largest unit that needs no rounding; nothing for 0. @param {string} milliseconds */
 function exactly(milliseconds) {

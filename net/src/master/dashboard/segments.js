@@ -76,6 +76,7 @@ export function segmentsView(name) {
       name
         ? { title: "Served by", kind: "text", optional: true, cell: (row) => places.cell(row) }
         : { title: "Collection", kind: "text", cell: owner, order: owner },
+      { title: "Other replicas", kind: "text", optional: true, cell: (row) => places.others(row) },
       { title: "Partition", cell: (row) => (row.partition === row.collection ? "_default" : row.partition) },
       { title: "Channel", kind: "number", cell: (row) => String(row.channel) },
       {
@@ -118,7 +119,7 @@ export function segmentsView(name) {
       places.draw(),
       !name && ticks.draw(),
       channels.draw(),
-      !name && nodes.draw(),
+      ...(name ? [] : nodes.draw()),
       participants.draw(),
       segmentTable.draw(segments, segmentExtent.draw(segments.length)),
     ],

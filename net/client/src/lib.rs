@@ -15,6 +15,8 @@
 //! once even so. Common requests have a method, such as [`Client::submit_job`] and [`Client::watch_job`]; [`Client::call`] takes any
 //! request of [`api`].
 //!
+//! [`client::Writer`] and [`client::QueryNode`] run the processes of a vector database from a few callbacks.
+//!
 //! The feature `tls` adds the module `tls`, for clusters whose ports have certificates.
 //!
 //! `quorate-net` re-exports this crate. Log lines have their targets below `quorate_net`, so that one filter selects those of both.

@@ -60,3 +60,15 @@ pub const TLS_FILE_BYTES: u64 = 4 * 1024 * 1024;
 pub const TLS_VERDICT: Duration = Duration::from_millis(250);
 /// The time between two pings to a real etcd: twice the default of its `--grpc-keepalive-min-time`.
 pub const ETCD_PING: Duration = Duration::from_secs(10);
+/// The shortest pause between two heartbeats of a query node that has news.
+pub(crate) const MEMBER_PAUSE: Duration = Duration::from_millis(10);
+/// The pause of a writer or query node before it repeats a callback or a request that has failed.
+pub(crate) const MEMBER_RETRY: Duration = Duration::from_secs(1);
+/// A query node waits for the response to a report for its lease divided by this number.
+pub(crate) const REPORTS_PER_LEASE: u32 = 3;
+/// Maximum number of segments that a query node loads, or a writer stores, at the same time.
+pub(crate) const SEGMENT_TRANSFERS: usize = 8;
+/// Maximum number of row logs that a writer reads at the same time.
+pub(crate) const ROW_LOG_READS: usize = 64;
+/// How long a read waits for the tick of a writer's channel.
+pub(crate) const TICK_WAIT: Duration = Duration::from_secs(10);

@@ -14,22 +14,28 @@ mod heartbeats;
 mod keys;
 mod leases;
 mod locks;
+mod member;
 mod methods;
 mod outages;
 mod participant;
+mod query_node;
 mod request_stream;
 mod retry;
 mod session;
 mod streams;
 mod timestamps;
+mod writer;
 
 pub use error::ClientError;
 pub use keys::{ask_peer, members_at_peer};
 pub use leases::LockError;
 pub use locks::HeldLock;
+pub use member::NotServed;
 pub use methods::Expected;
 pub use participant::Participant;
+pub use query_node::QueryNode;
 pub use streams::ClientStream;
+pub use writer::{Batch, ChannelRows, Writer};
 
 use crate::{
     channels::Channels,

@@ -6,7 +6,10 @@ use crate::{
     limits::TICK_PERIOD,
     rt::{self, Duration, Tasks, lock},
 };
-use quorate_base::ticker::{Hold, Ticker};
+use quorate_base::{
+    ticker::{Hold, Ticker},
+    types::Time,
+};
 use quorate_proto::{message, v1 as pb, v2};
 use std::sync::{Arc, Mutex};
 
@@ -38,7 +41,7 @@ impl Drop for Holding<'_> {
 
 impl Client {
     /// Registers this process as a proxy, or as a writer or a query node that chooses its work by itself. One that is to be given
-    /// its work joins with [`call_v2`](Self::call_v2), and sends its heartbeats with that.
+    /// its work is a [`Writer`](super::Writer) or a [`QueryNode`](super::QueryNode).
     ///
     /// ```no_run
     /// # async fn append(_: u64) {}
@@ -59,12 +62,35 @@ impl Client {
         request: pb::RegisterParticipantRequest,
     ) -> Result<Participant, ClientError> {
         let sent = time();
-        let registered = self.call(request).await?;
+        Ok(self.start_ticks(&self.call(request).await?, sent))
+    }
 
-        let shared = Arc::new(Mutex::new(Shared { ticker: Ticker::new(&registered, sent), refused: None }));
+    /// Joins as a proxy, whatever the role in `request`. A proxy that names its `collections` holds back only their ticks,
+    /// and must not write to any other collection.
+    ///
+    /// ```no_run
+    /// # async fn example(client: quorate_client::Client) -> Result<(), quorate_client::ClientError> {
+    /// use quorate_client::{message, v2};
+    ///
+    /// let request = message!(v2::JoinRequest { name: "proxy-1".into(), collections: vec!["photos".into()] });
+    /// let proxy = client.join_as_proxy(request).await?;
+    /// # proxy.leave().await
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// See [`ClientError`]. `collections` needs feature level 11.
+    pub async fn join_as_proxy(&self, mut request: v2::JoinRequest) -> Result<Participant, ClientError> {
+        request.set_role(pb::ParticipantRole::Proxy);
+        let sent = time();
+        Ok(self.start_ticks(&self.call_v2(request).await?, sent))
+    }
+
+    fn start_ticks(&self, registered: &pb::Participant, sent: Time) -> Participant {
+        let shared = Arc::new(Mutex::new(Shared { ticker: Ticker::new(registered, sent), refused: None }));
         let mut ticks = Tasks::default();
         ticks.spawn(send_ticks(self.clone(), registered.role(), Arc::clone(&shared)));
-        Ok(Participant { client: self.clone(), id: registered.id, shared, _ticks: ticks })
+        Participant { client: self.clone(), id: registered.id, shared, _ticks: ticks }
     }
 }
 

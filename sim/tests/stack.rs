@@ -82,6 +82,7 @@ fn seeds_are_clean_and_what_they_plan_happens() {
         "the authority was changed",
         "a power loss was rehearsed",
         "break_streams",
+        "the library served a read",
         "a master has started from its etcd",
         "the etcd has lost a call",
     ];

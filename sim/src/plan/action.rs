@@ -47,6 +47,8 @@ pub(crate) enum ActionKind {
     BreakStreams { client: u8, luck: u32 },
     /// A client runs a process of a small vector store, which is killed when the action ends.
     Store { client: u8, part: StorePart, luck: u32 },
+    /// On the stack level, a client runs such a process on the client library. It leaves or is killed when the action ends.
+    LibraryStore { client: u8, part: StorePart, luck: u32 },
     /// On the core level, a client takes a step with a website that must stay up.
     Deploy { client: u8, site: Site, step: SiteStep, luck: u32 },
     /// On the core level, an executor restarts in place, and does nothing until the action ends.
@@ -238,6 +240,7 @@ impl ActionKind {
             Self::Tls { .. } => "tls",
             Self::BreakStreams { .. } => "break_streams",
             Self::Store { .. } => "store",
+            Self::LibraryStore { .. } => "library_store",
             Self::Deploy { .. } => "deploy",
             Self::Upgrade { .. } => "upgrade",
             Self::Spoil { .. } => "spoil",

@@ -25,6 +25,7 @@ pub(super) const fn client_of(kind: &ActionKind) -> Option<u8> {
         | ActionKind::DependencyOutage { .. } => None,
         ActionKind::Metastore { .. }
         | ActionKind::Store { .. }
+        | ActionKind::LibraryStore { .. }
         | ActionKind::SlowReads { .. }
         | ActionKind::HangReads
         | ActionKind::LoseLeader { .. }
@@ -56,10 +57,12 @@ impl Simulation {
         self.world().event("", "fault", || format!("{number} ends"));
 
         // A process that runs to the end of the faults goes on, so that it must get over them with what it remembers.
-        if let ActionKind::Store { client, .. } = action.kind
-            && end_ms < self.world().plan.duration_ms
-        {
-            self.world().store.kill(client);
+        let mut world = self.world();
+        match action.kind {
+            _ if end_ms >= world.plan.duration_ms => {}
+            ActionKind::Store { client, .. } => world.store.kill(client),
+            ActionKind::LibraryStore { client, luck, .. } => world.end_library_process(client, luck),
+            _ => {}
         }
     }
 
@@ -75,6 +78,10 @@ impl Simulation {
             }
             ActionKind::Store { client, part, luck } => {
                 self.world().store.start(client, part, luck);
+                true
+            }
+            ActionKind::LibraryStore { client, part, luck } => {
+                self.start_library_process(client.into(), part, luck);
                 true
             }
             #[cfg(test)]

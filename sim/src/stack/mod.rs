@@ -10,6 +10,7 @@
 //! * [`clients`], [`history`]: the workload, and the answers to it.
 //! * [`etcd`], [`streams`]: clients of etcd's services, logins, watches and feeds. [`quiet`]: what is held once they have gone.
 //! * [`programs`]: machines for [`workers`] of a migration, for processes in [`external`] mode, and for an [`import`].
+//! * [`library_store`]: the client library's writers and query nodes.
 //! * [`lock_command`]: work under a lock. [`tapes`]: what masters record. [`tls`]: certificates, and their renewal.
 //! * [`faults`], [`links`], [`damage`]: the faults. [`rehearsals`]: power losses on copies of disks.
 //! * [`repair`], [`settle`]: repairs, and the checks after them.
@@ -33,6 +34,7 @@ mod faults;
 mod free;
 mod history;
 mod import;
+mod library_store;
 mod links;
 mod lock_command;
 mod masters;
@@ -70,6 +72,7 @@ use executors::{
 };
 use external::Tenures;
 use history::History;
+use library_store::LibraryStore;
 use links::Links;
 use lock_command::Holders;
 use madsim::task::AbortHandle;
@@ -131,6 +134,8 @@ struct World {
     rows: SharedRows,
     /// The processes of the vector store.
     store: Store,
+    /// The row logs, files and processes of the store that runs on the client library.
+    library_store: LibraryStore,
     /// The tasks that really run.
     process_rules: ProcessRules,
     /// The machines of the masters.
@@ -313,6 +318,7 @@ impl Simulation {
             process_rules: ProcessRules::default(),
             rows: SharedRows::default(),
             store: Store::new(plan.seed),
+            library_store: LibraryStore::default(),
             masters,
             executors,
             processes: BTreeMap::new(),

@@ -192,6 +192,7 @@ async fn perform(simulation: impl FnOnce() -> Simulation, shared: &OnceLock<Arc<
         if whole {
             last.await_reign().await;
             last.read_all(&mut client).await;
+            client.check_library_store().await;
             last.stop_masters_outside_core().await;
             last.watches_catch_up().await;
             client.check_lock().await;

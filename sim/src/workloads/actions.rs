@@ -44,6 +44,7 @@ impl ActionRequest {
             ActionKind::Tls { .. }
             | ActionKind::Defragment { .. }
             | ActionKind::BreakStreams { .. }
+            | ActionKind::LibraryStore { .. }
             | ActionKind::Metastore { .. }
             | ActionKind::Store { .. }
             | ActionKind::Upgrade { .. }

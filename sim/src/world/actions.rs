@@ -85,6 +85,7 @@ impl World {
             | ActionKind::Tls { .. }
             | ActionKind::Defragment { .. }
             | ActionKind::BreakStreams { .. }
+            | ActionKind::LibraryStore { .. }
             | ActionKind::Metastore { .. } => false,
             #[cfg(test)]
             ActionKind::Idle { .. } => true,
@@ -123,6 +124,7 @@ impl World {
             | ActionKind::Tls { .. }
             | ActionKind::Defragment { .. }
             | ActionKind::BreakStreams { .. }
+            | ActionKind::LibraryStore { .. }
             | ActionKind::SlowReads { .. }
             | ActionKind::HangReads
             | ActionKind::LoseLeader { .. }

@@ -106,6 +106,7 @@ pub(super) const FEATURES: &[Feature] = &[
     workload("job-type",          [  0, 250], services::job_type).has(EXECUTORS),
     workload("task-output",       [  0, 280], services::task_output).clients(1).with(&["submitted-jobs"]),
     workload("locked-work",       [  0, 200], services::locked_work).clients(2),
+    workload("library-store",     [  0, 150], segments::library_store).clients(10).owns(CATALOG).avoids(LEVELS | RECOVERY),
     workload("etcd-import",       [  0, 200], services::etcd_import).clients(1),
     workload("tapes",             [  0, 100], services::tapes).clients(1),
     workload("torn-packets",      [  0, 230], services::torn_packets).clients(1),

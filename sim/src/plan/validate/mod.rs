@@ -140,6 +140,7 @@ impl ActionKind {
             | Self::Tls { .. }
             | Self::Defragment { .. }
             | Self::BreakStreams { .. }
+            | Self::LibraryStore { .. }
             | Self::Metastore { .. }
             | Self::Deploy { .. }
             | Self::Upgrade { .. }

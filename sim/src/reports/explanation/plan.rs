@@ -87,6 +87,7 @@ pub(super) const SENTENCES: &[(&str, &str)] = &[
     ("tls", "{client} works with certificates: {step}"),
     ("break_streams", "{client} follows keys over connections that break early"),
     ("store", "{client} runs"),
+    ("library_store", "{client} runs on the client library"),
     ("upgrade", "{executor} restarts in place"),
     ("spoil", "every process on {executor} fails"),
     ("restart_executor", "{executor} ends for a restart"),

@@ -5,14 +5,18 @@ use crate::plan::{ActionKind, MigrationStep, Operation, RunPlan, Step, StorePart
 /// The role of a client in a plan, such as "query node". Most clients are plain users, and have none.
 pub(crate) fn client_role(plan: &RunPlan, client: u8) -> Option<&'static str> {
     let in_store = plan.actions.iter().find_map(|action| match action.kind {
-        ActionKind::Store { client: own, part, .. } if own == client => Some(match part {
-            StorePart::Keeper => "store admin",
-            StorePart::Proxy | StorePart::BlockingProxy => "proxy",
-            StorePart::Writer | StorePart::DrowsyWriter => "writer",
-            StorePart::QueryNode => "query node",
-            StorePart::Reader => "reader",
-            StorePart::Auditor => "auditor",
-        }),
+        ActionKind::Store { client: own, part, .. } | ActionKind::LibraryStore { client: own, part, .. }
+            if own == client =>
+        {
+            Some(match part {
+                StorePart::Keeper => "store admin",
+                StorePart::Proxy | StorePart::BlockingProxy => "proxy",
+                StorePart::Writer | StorePart::DrowsyWriter => "writer",
+                StorePart::QueryNode => "query node",
+                StorePart::Reader => "reader",
+                StorePart::Auditor => "auditor",
+            })
+        }
         _ => None,
     });
 

@@ -193,8 +193,30 @@ pub(crate) fn audited_store(draft: &mut Draft) {
     }
 }
 
+/// A vector store on the client library, whose processes leave, and are killed, frozen and cut off.
+pub(crate) fn library_store(draft: &mut Draft) {
+    use StorePart::{Keeper, Proxy, QueryNode, Reader, Writer};
+    let life_ms = draft.pick(&[3_000, 8_000, 20_000]);
+
+    for part in [Keeper, Reader, Proxy, Proxy, Writer, Writer, QueryNode, QueryNode, QueryNode, QueryNode] {
+        let life_ms = (part != Keeper && part != Reader).then_some(life_ms);
+        let client = repeat(draft, life_ms, |client, luck| ActionKind::LibraryStore { client, part, luck });
+
+        if life_ms.is_some() && draft.percent(50) {
+            let cut = FaultKind::CutClientOneWay { client, deaf: draft.percent(50) };
+            let fault = if draft.percent(50) { cut } else { FaultKind::ClientStall { client } };
+            draft.fault(draft.sometime(), draft.range(300, 4_000), fault);
+        }
+    }
+}
+
 /// Runs a process on a new client again and again, each time for about so long. Without a time, it runs throughout.
 fn run_process(draft: &mut Draft, part: StorePart, life_ms: Option<u64>) -> u8 {
+    repeat(draft, life_ms, |client, luck| ActionKind::Store { client, part, luck })
+}
+
+/// The same for any action that is made of a client and its luck.
+fn repeat(draft: &mut Draft, life_ms: Option<u64>, action: impl Fn(u8, u32) -> ActionKind) -> u8 {
     let client = draft.own_client();
     let end_ms = draft.plan.duration_ms;
 
@@ -205,7 +227,7 @@ fn run_process(draft: &mut Draft, part: StorePart, life_ms: Option<u64>) -> u8 {
     let mut at_ms = READY_MS - draft.range(0, 300);
     while at_ms < end_ms {
         let for_ms = life_ms.map_or(end_ms, |ms| draft.range(ms / 2, 2 * ms)).min(end_ms - at_ms);
-        draft.act(at_ms, for_ms, ActionKind::Store { client, part, luck: draft.luck() });
+        draft.act(at_ms, for_ms, action(client, draft.luck()));
         at_ms += for_ms + draft.range(1, LONG_MS);
     }
     client

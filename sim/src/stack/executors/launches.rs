@@ -74,6 +74,8 @@ impl Launches {
         names.remove(&volume.name);
         if names.is_empty() {
             self.volumes.remove(&directory);
+            // If the task gets new volumes, they may belong to another user.
+            self.users.retain(|_, (_, owned)| owned.as_ref() != Some(&directory));
             self.launcher.release(&directory);
         }
     }

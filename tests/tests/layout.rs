@@ -138,9 +138,9 @@ const BASE_MODULES: [&str; 14] = [
 ];
 
 /// The modules of the core. Each may use only those before it, and the crates below the core.
-const MODULES: [&str; 18] = [
-    "refuse", "backoff", "calendar", "offer", "query", "command", "codec", "state", "watch", "identity",
-    "lead", "agent", "throttle", "contract", "survivor", "node", "tape", "released",
+const MODULES: [&str; 19] = [
+    "refuse", "backoff", "calendar", "offer", "query", "command", "selector", "codec", "state", "watch",
+    "identity", "lead", "agent", "throttle", "contract", "survivor", "node", "tape", "released",
 ];
 
 #[test]

@@ -86,6 +86,12 @@ impl Routes {
         segment > self.last.newest || channel.segments.contains(&segment)
     }
 
+    /// The owner of a channel also answers for all its segments with an id above this one.
+    #[must_use]
+    pub fn newest(&self) -> u64 {
+        self.last.newest
+    }
+
     /// What a writer compares with the version after which it has forgotten rows.
     #[must_use]
     pub fn version(&self) -> u64 {

@@ -432,6 +432,11 @@ impl CatalogChange {
     }
 }
 
+/// Whether labels satisfy all selectors. The jobs' checks cover how one selector is matched.
+pub(crate) fn satisfies(labels: &[pb::Pair], selectors: &[v2::Selector]) -> bool {
+    quorate_core::state::label_filter(selectors).is_ok_and(|matches| matches(labels))
+}
+
 /// Reads an object with the request that a user would send.
 fn get<M: Wire>(state: &State, key: &RecordId) -> Option<M> {
     let request = pb::GetRequest { key: key.public_key(), stale: true };

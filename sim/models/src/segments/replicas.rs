@@ -6,12 +6,9 @@ use super::{
 };
 use crate::{
     judge::{Judge, Promise},
-    status::{Accepted, CatalogChange, Commit},
+    status::{Accepted, CatalogChange, Commit, satisfies},
 };
-use quorate_core::{
-    state::label_filter,
-    types::{CollectionId, ParticipantId, SegmentId},
-};
+use quorate_core::types::{CollectionId, ParticipantId, SegmentId};
 use quorate_proto::{
     v1::SegmentState,
     v2::{self, CopyState},
@@ -81,7 +78,7 @@ impl Catalog {
 
         (load.tenant.is_empty()
             || self.tenant_nodes.get(&load.tenant).is_some_and(|it| it.nodes.contains(&node)))
-            && label_filter(&load.required).is_ok_and(|matches| matches(labels))
+            && satisfies(labels, &load.required)
     }
 
     /// The nodes that could take another replica of a segment if they had the memory.

@@ -189,7 +189,7 @@ impl Feature for Tables {
                 "load without those",
             ),
             (
-                self.profiles.with_options(&self.participants),
+                self.profiles.with_options(|id| self.participants.has(id)),
                 "labels, identities and proxies' collections",
                 "stop those participants",
             ),

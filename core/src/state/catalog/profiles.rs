@@ -1,6 +1,6 @@
 //! What query nodes and proxies say about themselves when they join, beyond the fields of `quorate.v1`.
 
-use super::{Tables, Txn, participants};
+use super::{Tables, Txn};
 use crate::{
     level::RECONCILER_LEVEL,
     selector::label,
@@ -50,11 +50,11 @@ impl Table {
     }
 
     /// How many participants rely on something that feature level 10 lacks.
-    pub(super) fn with_options(&self, participants: &participants::Table) -> usize {
+    pub(super) fn with_options(&self, is_registered: impl Fn(ParticipantId) -> bool) -> usize {
         let has_options = |it: &v2::ParticipantProfile| {
             !it.labels.is_empty() || !it.identity.is_empty() || !it.collections.is_empty()
         };
-        self.all.iter().filter(|(id, profile)| has_options(profile) && participants.has(**id)).count()
+        self.all.iter().filter(|(id, profile)| has_options(profile) && is_registered(**id)).count()
     }
 }
 

@@ -188,7 +188,8 @@ fn segments_without_room_wait_until_a_node_reports_less_or_another_joins() {
     assert_eq!(store.counts(), [3]);
 
     store.world.join(QueryNode, 100 * FULL);
-    assert_eq!(store.world.state.unsettled_segments(), (0, 0));
+    assert_eq!(store.world.state.query_nodes().lacking, 0);
+    assert_eq!(store.world.state.unsettled_segments(), (3, 0));
     assert_eq!(store.world.state.unserved_segments(), 3, "they have places, and are not loaded yet");
 }
 

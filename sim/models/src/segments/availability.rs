@@ -3,31 +3,14 @@
 
 use super::{
     Catalog,
-    replicas::{serves, stays},
+    replicas::{is_kept, is_troubled, serves, stays},
 };
-use quorate_core::{
-    limits::TROUBLED_REPLICAS,
-    types::{ParticipantId, SegmentId},
-};
+use quorate_core::types::{ParticipantId, SegmentId};
 use quorate_proto::v2::{
     self,
-    CopyState::{self, Away, Failed, Leaving, Loaded, Loading, Overdue, Queued, Releasing},
+    CopyState::{Away, Leaving, Loaded, Loading, Queued, Releasing},
 };
 use std::collections::BTreeMap;
-
-pub(super) fn count(place: &v2::Place, state: CopyState) -> usize {
-    place.copies.iter().filter(|it| it.state() == state).count()
-}
-
-/// Whether so many nodes have failed to load a segment that no other is asked for now.
-pub(super) fn is_troubled(place: &v2::Place) -> bool {
-    count(place, Failed) + count(place, Overdue) >= TROUBLED_REPLICAS
-}
-
-/// Whether a replica takes memory that its node has not been told to free.
-pub(super) fn is_kept(replica: &v2::Copy) -> bool {
-    !matches!(replica.state(), Releasing | Failed | Away)
-}
 
 /// Whether a segment would be served as soon without one of its replicas.
 fn is_spare(place: &v2::Place, replica: &v2::Copy) -> bool {

@@ -2,8 +2,7 @@
 
 use super::{
     Catalog,
-    availability::count,
-    replicas::{serves, stays},
+    replicas::{count, serves, stays},
 };
 use crate::judge::{Judge, Promise};
 use core::time::Duration;

@@ -1,14 +1,14 @@
 //! A loaded segment gets its replicas if there is memory for them, and a replica moves only for a cause.
 
-use super::{
-    Catalog,
-    availability::{count, is_kept, is_troubled},
-};
+use super::Catalog;
 use crate::{
     judge::{Judge, Promise},
     status::{Accepted, CatalogChange, Commit, satisfies},
 };
-use quorate_core::types::{CollectionId, ParticipantId, SegmentId};
+use quorate_core::{
+    limits::TROUBLED_REPLICAS,
+    types::{CollectionId, ParticipantId, SegmentId},
+};
 use quorate_proto::{
     v1::SegmentState,
     v2::{self, CopyState},
@@ -30,6 +30,20 @@ pub(super) fn serves(replica: &v2::Copy) -> bool {
 /// Whether a replica is meant to stay on its node.
 pub(super) fn stays(replica: &v2::Copy) -> bool {
     matches!(replica.state(), CopyState::Queued | CopyState::Loading | CopyState::Loaded)
+}
+
+pub(super) fn count(place: &v2::Place, state: CopyState) -> usize {
+    place.copies.iter().filter(|it| it.state() == state).count()
+}
+
+/// Whether so many nodes have failed to load a segment that no other is asked for now.
+pub(super) fn is_troubled(place: &v2::Place) -> bool {
+    count(place, CopyState::Failed) + count(place, CopyState::Overdue) >= TROUBLED_REPLICAS
+}
+
+/// Whether a replica takes memory that its node has not been told to free.
+pub(super) fn is_kept(replica: &v2::Copy) -> bool {
+    !matches!(replica.state(), CopyState::Releasing | CopyState::Failed | CopyState::Away)
 }
 
 /// Whether a node has a segment cached, or has loaded it so late that another replica may be surplus.

@@ -9,8 +9,9 @@ use super::{
         },
         table::Segment,
     },
-    reconciler,
-    table::{serves, staying},
+    spread::{most_crowded, note_spread},
+    table::{count, staying},
+    usage::serves,
 };
 use crate::{
     command::row_bytes,
@@ -21,7 +22,11 @@ use crate::{
 };
 use quorate_proto::{
     message,
-    v2::{self, CopyState, PlaceStage},
+    v2::{
+        self,
+        CopyState::{self, Away, Leaving, Loaded, Loading, Overdue, Queued, Releasing},
+        PlaceStage,
+    },
 };
 
 /// The place of a flushed segment that has none yet. Until a node reports on it, each row counts with its largest size.
@@ -98,7 +103,7 @@ pub(super) fn add_copy(txn: &Txn<'_>, place: &mut v2::Place, node: ParticipantId
 
 /// Passes an event to the state machine of the replica at this position, and carries out the effect.
 pub(super) fn handle(place: &mut v2::Place, at: usize, event: Event) {
-    let is_loading = || place.copies[at].state() == CopyState::Loading;
+    let is_loading = || place.copies[at].state() == Loading;
     mark::reach_when(|| matches!(event, Event::Evicted) && is_loading(), CodePath::ReplicaEvictedLoading);
     mark::reach_when(|| matches!(event, Event::Surplus) && is_loading(), CodePath::ReplicaSurplusLoading);
     mark::reach_when(|| matches!(event, Event::NodeGone) && serves(&place.copies[at]), CodePath::ReplicaLost);
@@ -130,9 +135,7 @@ pub(super) fn fill_up(txn: &Txn<'_>, place: &mut v2::Place) -> bool {
         let bound = tenant_nodes(tables, place);
         let may_stay = |copy: &v2::Copy| {
             let is_open = tables.places.fill_of(ParticipantId(copy.node)).is_some();
-            copy.state() == CopyState::Leaving
-                && is_open
-                && bound.is_none_or(|nodes| nodes.contains(&copy.node))
+            copy.state() == Leaving && is_open && bound.is_none_or(|nodes| nodes.contains(&copy.node))
         };
 
         if let Some(at) = place.copies.iter().position(may_stay) {
@@ -150,7 +153,7 @@ pub(super) fn fill_up(txn: &Txn<'_>, place: &mut v2::Place) -> bool {
 
 /// Releases the copies that a place has too many. One that is leaving goes only when enough others are loaded.
 fn release_surplus(place: &mut v2::Place) {
-    for state in [CopyState::Loading, CopyState::Loaded] {
+    for state in [Loading, Loaded] {
         while staying(place) > place.replicas
             && let Some(at) = place.copies.iter().rposition(|copy| copy.state() == state)
         {
@@ -159,10 +162,54 @@ fn release_surplus(place: &mut v2::Place) {
     }
 
     while place.copies.iter().filter(|copy| serves(copy)).count() > place.replicas as usize
-        && let Some(at) = place.copies.iter().position(|copy| copy.state() == CopyState::Leaving)
+        && let Some(at) = place.copies.iter().position(|copy| copy.state() == Leaving)
     {
         handle(place, at, Event::Surplus);
     }
+}
+
+/// The same from the level of the reconciler, which also notes how well the remaining replicas are spread.
+fn settle(tables: &Tables, place: &mut v2::Place) {
+    let spread = tables.places.loads.get(&CollectionId(place.collection)).map_or("", |load| &load.spread);
+    let has_departed = |copy: &v2::Copy| {
+        copy.state() != Away && tables.places.node(ParticipantId(copy.node)).is_some_and(|node| node.gone)
+    };
+
+    if place.replicas == 0 {
+        while let Some(at) = place.copies.iter().position(|copy| copy.state() != Releasing) {
+            handle(place, at, Event::Surplus);
+        }
+        place.failures = 0;
+    } else if !place.copies.iter().any(has_departed) {
+        // Otherwise a replica that serves nobody would count. The place is written again when that replica is cleared.
+        while let Some(state) = surplus_state(place) {
+            let at = most_crowded(tables, place, spread, state);
+            handle(place, at, Event::Surplus);
+        }
+    }
+    note_spread(tables, place, spread);
+}
+
+/// The state of a replica that a place has too many.
+fn surplus_state(place: &v2::Place) -> Option<CopyState> {
+    let wanted = place.replicas;
+    let (loaded, away) = (count(place, Loaded), count(place, Away));
+    let serving = place.copies.iter().filter(|copy| serves(copy)).count() as u32;
+    // A segment does not wait for a node that is away while it has no other replica.
+    let has_enough = staying(place) + away > wanted && staying(place) > 1;
+
+    let rules = [
+        (Away, loaded + away > wanted),
+        (Queued, has_enough),
+        (Loading, has_enough),
+        (Overdue, loaded >= wanted),
+        (Leaving, serving > wanted),
+        (Loaded, loaded > wanted),
+    ];
+    rules
+        .into_iter()
+        .find(|(state, is_surplus)| *is_surplus && count(place, *state) > 0)
+        .map(|(state, _)| state)
 }
 
 /// What a reader is told of a place. `None`: nothing.
@@ -189,7 +236,7 @@ pub(super) fn save(txn: &mut Txn<'_>, place: v2::Place) {
 pub(super) fn store(txn: &mut Txn<'_>, mut place: v2::Place) {
     let id = SegmentId(place.segment);
     if txn.level() >= RECONCILER_LEVEL {
-        reconciler::settle(txn.tables(), &mut place);
+        settle(txn.tables(), &mut place);
     } else {
         release_surplus(&mut place);
     }
@@ -254,7 +301,7 @@ pub(super) fn wake(txn: &mut Txn<'_>) {
         return;
     }
     if txn.level() >= RECONCILER_LEVEL {
-        return reconciler::wake(txn, false);
+        return wake_reconciler(txn, false);
     }
 
     let mut search = txn.tables().places.search;
@@ -263,4 +310,20 @@ pub(super) fn wake(txn: &mut Txn<'_>) {
     if search != txn.tables().places.search {
         txn.put(&(), search);
     }
+}
+
+/// Has the reconciler make all its passes again, because there may be more memory or more need than at their last visit.
+pub(super) fn wake_reconciler(txn: &mut Txn<'_>, nodes_changed: bool) {
+    let table = &txn.tables().places;
+    let old = &table.reconciliation;
+    if (old.woken && (old.nodes_changed || !nodes_changed))
+        || (table.loads.is_empty() && table.tenant_nodes.is_empty())
+    {
+        return;
+    }
+
+    let mut record = old.clone();
+    record.woken = true;
+    record.nodes_changed |= nodes_changed;
+    txn.put(&(), record);
 }

@@ -5,7 +5,7 @@
 
 use super::{
     super::{Tables, Txn},
-    reconciler,
+    copies::wake_reconciler,
 };
 use crate::{refuse::already_exists, types::ParticipantId};
 use quorate_proto::{v1 as pb, v2};
@@ -56,5 +56,5 @@ pub(crate) fn succeed(txn: &mut Txn<'_>, predecessor: ParticipantId, successor: 
             }
         }
     }
-    reconciler::wake(txn, true);
+    wake_reconciler(txn, true);
 }

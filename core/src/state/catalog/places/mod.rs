@@ -10,6 +10,7 @@
 //! | `table` | the records, and the indexes over them |
 //! | `usage` | the sums over the replicas of a query node, and what the node needs from the reconciler |
 //! | `copies` | the steps of one place: copies are made, loaded and released, and it enters and leaves the routes |
+//! | `spread` | failure domains |
 //! | `reconciler` | assigns replicas to query nodes, and moves them |
 //! | `search` | the same at feature level 10 |
 //! | `requests` | what users and query nodes ask for |
@@ -24,6 +25,7 @@ mod reconciler;
 mod requests;
 mod routes;
 mod search;
+mod spread;
 mod table;
 mod usage;
 

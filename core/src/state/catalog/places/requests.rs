@@ -5,8 +5,9 @@ use super::{
         Txn,
         states::replica::{self, Event},
     },
-    copies::{handle, save, wake},
+    copies::{handle, save, wake, wake_reconciler},
     reconciler,
+    search::renew_tenant,
 };
 use crate::{
     level::RECONCILER_LEVEL,
@@ -69,34 +70,17 @@ pub(crate) fn load(txn: &mut Txn<'_>, request: &v2::LoadRequest) -> Result<(), p
     txn.put(&id, load);
 
     if txn.level() >= RECONCILER_LEVEL {
-        reconciler::wake(txn, true);
+        wake_reconciler(txn, true);
     } else {
         renew_tenant(txn, tenant);
     }
     Ok(())
 }
 
-/// Gives a tenant as many query nodes as it may have: it keeps those that take segments, and gets the emptiest others.
-pub(super) fn renew_tenant(txn: &mut Txn<'_>, name: &String) {
-    let tables = txn.tables();
-    let Some(tenant) = tables.tenants.get(name) else { return };
-
-    let record = tables.places.tenant_nodes.get(name);
-    let before = record.map_or(&[][..], |it| &it.nodes);
-    let kept = before.iter().copied().filter(|id| tables.places.fill_of(ParticipantId(*id)).is_some());
-    let others = tables.places.by_fill.iter().map(|(_, id)| id.0).filter(|id| !before.contains(id));
-    let nodes: Vec<u64> = kept.chain(others).take(tenant.query_nodes as usize).collect();
-
-    if record.is_none() || nodes != before {
-        mark::reach_if(!before.is_empty(), CodePath::TenantNodesChanged);
-        txn.put(name, message!(v2::TenantNodes { nodes: nodes }));
-    }
-}
-
 /// Follows a change of the query nodes that take segments.
 fn nodes_changed(txn: &mut Txn<'_>) {
     if txn.level() >= RECONCILER_LEVEL {
-        return reconciler::wake(txn, true);
+        return wake_reconciler(txn, true);
     }
     for tenant in txn.tables().places.tenant_nodes.clone().keys() {
         renew_tenant(txn, tenant);
@@ -122,7 +106,7 @@ pub(crate) fn drop_load(txn: &mut Txn<'_>, id: CollectionId) {
     if txn.tables().places.loads.contains_key(&id) {
         txn.delete::<v2::CollectionLoad>(&id);
         if txn.level() >= RECONCILER_LEVEL {
-            reconciler::wake(txn, true);
+            wake_reconciler(txn, true);
         }
     }
 }

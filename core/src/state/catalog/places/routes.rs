@@ -3,7 +3,7 @@
 use super::{
     super::{Tables, table::IDS_OF_ENTRY},
     copies::route,
-    table::serves,
+    usage::serves,
 };
 use crate::{
     limits::{HEARTBEAT_COPIES, PAGE_ITEMS, ROUTED_OPEN_SEGMENTS, piece},

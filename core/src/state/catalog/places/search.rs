@@ -240,3 +240,20 @@ fn move_copy(txn: &mut Txn<'_>, id: SegmentId, from: ParticipantId, to: Particip
     add_copy(txn, &mut place, to);
     save(txn, place);
 }
+
+/// Gives a tenant as many query nodes as it may have: it keeps those that take segments, and gets the emptiest others.
+pub(super) fn renew_tenant(txn: &mut Txn<'_>, name: &String) {
+    let tables = txn.tables();
+    let Some(tenant) = tables.tenants.get(name) else { return };
+
+    let record = tables.places.tenant_nodes.get(name);
+    let before = record.map_or(&[][..], |it| &it.nodes);
+    let kept = before.iter().copied().filter(|id| tables.places.fill_of(ParticipantId(*id)).is_some());
+    let others = tables.places.by_fill.iter().map(|(_, id)| id.0).filter(|id| !before.contains(id));
+    let nodes: Vec<u64> = kept.chain(others).take(tenant.query_nodes as usize).collect();
+
+    if record.is_none() || nodes != before {
+        mark::reach_if(!before.is_empty(), CodePath::TenantNodesChanged);
+        txn.put(name, message!(v2::TenantNodes { nodes: nodes }));
+    }
+}

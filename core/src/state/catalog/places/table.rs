@@ -2,7 +2,7 @@
 
 use super::{
     super::Tables,
-    usage::{self, Duty, Replica, Usage, fill},
+    usage::{self, Duty, Replica, Usage, fill, serves, stays},
 };
 use crate::{
     state::{
@@ -77,16 +77,6 @@ pub(super) const NO_SEGMENT: SegmentId = SegmentId(0);
 
 /// A segment that lacks replicas: how many it has, its collection, its size, and its ID.
 pub(super) type Lacking = (u32, CollectionId, u64, SegmentId);
-
-/// Whether a copy counts towards the replicas of its segment.
-pub(super) fn stays(copy: &v2::Copy) -> bool {
-    matches!(copy.state(), CopyState::Queued | CopyState::Loading | CopyState::Loaded)
-}
-
-/// Whether readers are sent to a copy.
-pub(super) fn serves(copy: &v2::Copy) -> bool {
-    matches!(copy.state(), CopyState::Loaded | CopyState::Leaving)
-}
 
 /// How many copies of a place count towards its replicas.
 pub(super) fn staying(place: &v2::Place) -> u32 {

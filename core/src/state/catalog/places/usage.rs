@@ -1,11 +1,20 @@
 //! The sums over the replicas of a query node, and what the node needs from the reconciler.
 
-use super::table::{serves, stays};
 use crate::{limits::LOAD_QUEUE, state::records::Delta, types::ParticipantId};
 use quorate_proto::v2::{
     self,
     CopyState::{self, Away, Failed, Leaving, Loaded, Loading, Overdue, Queued, Releasing},
 };
+
+/// Whether a copy counts towards the replicas of its segment.
+pub(super) fn stays(copy: &v2::Copy) -> bool {
+    matches!(copy.state(), Queued | Loading | Loaded)
+}
+
+/// Whether readers are sent to a copy.
+pub(super) fn serves(copy: &v2::Copy) -> bool {
+    matches!(copy.state(), Loaded | Leaving)
+}
 
 /// A replica, with what the other replicas of its segment make of it.
 #[derive(Clone, Copy, Debug, PartialEq)]

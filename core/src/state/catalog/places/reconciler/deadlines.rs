@@ -6,10 +6,11 @@
 use super::{
     super::{
         super::{Tables, Txn, states::replica::Event},
-        copies::handle_on,
-        table::{NO_SEGMENT, count, serves},
+        copies::{handle_on, wake_reconciler},
+        table::{NO_SEGMENT, count},
+        usage::serves,
     },
-    Phase, Step, wake,
+    Phase, Step,
 };
 use crate::{
     level::RECONCILER_LEVEL,
@@ -63,7 +64,7 @@ pub(crate) fn load_succeeded(txn: &mut Txn<'_>, node: ParticipantId, place: &mut
     }
 
     if txn.tables().places.node(node).is_some_and(|node| node.suspect_until_ms != 0) {
-        wake(txn, true);
+        wake_reconciler(txn, true);
     }
     txn.edit(&node, |it: &mut v2::QueryNode| (it.stalls_at_ms, it.strikes, it.suspect_until_ms) = (0, 0, 0));
     if txn.tables().profiles.get(node).is_some_and(|profile| !profile.failure.is_empty()) {
@@ -98,7 +99,7 @@ fn strike(txn: &mut Txn<'_>, id: ParticipantId, least: u32) {
 
     if let Some(times) = node.strikes.checked_sub(SUSPECT_FAILURES) {
         node.suspect_until_ms = txn.time.plus_ms(doubled(SUSPECT_MS, times)).0;
-        wake(txn, true);
+        wake_reconciler(txn, true);
     }
     txn.put(&id, node);
 }

@@ -6,50 +6,20 @@ use super::{
     super::{
         super::{Tables, Txn},
         copies::store,
-        table::stays,
+        spread::{Collisions, collisions, domains_of, occupies},
         usage::{Usage, fill},
     },
     WRITE,
 };
 use crate::{
-    selector::{Condition, label},
+    selector::Condition,
     types::{CollectionId, ParticipantId, SegmentId},
 };
-use quorate_proto::v2::{self, CopyState};
+use quorate_proto::v2;
 use std::{collections::BTreeMap, rc::Rc};
 
 /// Comparing so many nodes takes as long as reading one place.
 const COMPARISONS_OF_READ: usize = 256;
-
-/// A failure domain. A node that has no address shares its host with no other.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Domain<'a> {
-    Named(&'a str),
-    Own(u64),
-}
-
-/// The value of a node's spread label, and its host. Without a spread label, the first is the host too.
-pub(super) fn domains_of<'a>(tables: &'a Tables, node: u64, spread: &str) -> (Domain<'a>, Domain<'a>) {
-    let profile = tables.profiles.get(ParticipantId(node));
-    let host =
-        profile.filter(|it| !it.host.is_empty()).map_or(Domain::Own(node), |it| Domain::Named(&it.host));
-    if spread.is_empty() {
-        return (host, host);
-    }
-    (Domain::Named(profile.and_then(|it| label(&it.labels, spread)).unwrap_or_default()), host)
-}
-
-/// How many other replicas share a node's value of the spread label, and how many share its host.
-pub(super) type Collisions = (usize, usize);
-
-pub(super) fn collisions<T: PartialEq>(own: &(T, T), others: &[(T, T)]) -> Collisions {
-    (others.iter().filter(|it| it.0 == own.0).count(), others.iter().filter(|it| it.1 == own.1).count())
-}
-
-/// Whether a replica counts for the spread of its segment.
-pub(super) fn occupies(copy: &v2::Copy) -> bool {
-    stays(copy) || copy.state() == CopyState::Away
-}
 
 #[derive(Clone, Copy)]
 pub(super) struct Node {

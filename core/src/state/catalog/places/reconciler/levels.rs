@@ -2,8 +2,8 @@
 
 use super::super::{
     super::{Txn, profiles, states::replica::Event},
-    copies::{handle, save},
-    requests::renew_tenant,
+    copies::{handle, save, wake_reconciler},
+    search::renew_tenant,
 };
 use quorate_proto::{
     message,
@@ -29,7 +29,7 @@ pub(crate) fn start(txn: &mut Txn<'_>) {
         txn.delete::<v2::PlaceSearch>(&());
     }
     scan_all(txn);
-    super::wake(txn, true);
+    wake_reconciler(txn, true);
 }
 
 /// The level has been lowered already.

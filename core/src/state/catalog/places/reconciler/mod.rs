@@ -1,6 +1,6 @@
 //! Brings the replicas on query nodes into line with the loads of collections, a bounded piece in each log entry.
 //!
-//! Requests and reports only record facts, and [`wake`] the reconciler. All assignments are made here, in this order:
+//! Requests and reports only record facts, and wake the reconciler. All assignments are made here, in this order:
 //!
 //! | Work | File |
 //! |---|---|
@@ -24,13 +24,11 @@ mod levels;
 mod missing;
 mod moves;
 mod nodes;
-mod surplus;
 mod tenants;
 
 pub(super) use deadlines::{load_failed, load_succeeded};
 pub(crate) use levels::{start, stop};
 pub(super) use moves::reclaim;
-pub(super) use surplus::settle;
 
 use super::{super::Txn, table::Table, usage::Duty};
 use crate::{
@@ -55,22 +53,6 @@ pub(crate) fn has_work(table: &Table, time: ClusterTime) -> bool {
         || !table.duties.is_empty()
         || !table.scanning.is_empty()
         || table.timers.get_min().is_some_and(|(due_ms, ..)| *due_ms <= time.0)
-}
-
-/// Has all passes made again, because there may be more memory or more need than at their last visit.
-pub(super) fn wake(txn: &mut Txn<'_>, nodes_changed: bool) {
-    let table = &txn.tables().places;
-    let old = &table.reconciliation;
-    if (old.woken && (old.nodes_changed || !nodes_changed))
-        || (table.loads.is_empty() && table.tenant_nodes.is_empty())
-    {
-        return;
-    }
-
-    let mut record = old.clone();
-    record.woken = true;
-    record.nodes_changed |= nodes_changed;
-    txn.put(&(), record);
 }
 
 /// Does the next piece of the work.

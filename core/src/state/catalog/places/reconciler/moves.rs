@@ -4,7 +4,8 @@ use super::{
     super::{
         super::{Txn, states::replica::Event},
         copies::{add_copy, handle_on},
-        table::{is_lacking, stays},
+        table::is_lacking,
+        usage::stays,
     },
     Position, Step,
     deadlines::is_troubled,

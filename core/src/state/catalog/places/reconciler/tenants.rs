@@ -2,9 +2,13 @@
 //! and the nodes of one tenant are spread across failure domains.
 
 use super::{
-    super::super::{Tables, Txn},
+    super::{
+        super::{Tables, Txn},
+        copies::wake_reconciler,
+        spread::Collisions,
+    },
     Position, Step,
-    fleet::{Collisions, Fleet, Pool},
+    fleet::{Fleet, Pool},
 };
 use crate::{
     mark::{self, CodePath},
@@ -142,7 +146,7 @@ impl Step {
     fn tenant_changed(&mut self, txn: &mut Txn<'_>, name: &str, must_vacate: bool) {
         self.fleet.forget();
         // An earlier tenant may now find a node of its own.
-        super::wake(txn, true);
+        wake_reconciler(txn, true);
 
         let collections = loads_of(txn.tables(), name).filter(|_| must_vacate).map(|load| load.collection);
         for collection in Vec::from_iter(collections) {

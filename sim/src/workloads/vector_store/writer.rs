@@ -35,7 +35,8 @@ pub(super) struct Writer {
     /// It hears late of the channels that it gets when it joins.
     is_drowsy: bool,
     proxies_tick: u64,
-    channels: BTreeMap<u32, Owned>,
+    /// By collection and number. The channels of imported collections have no rows.
+    channels: BTreeMap<(u64, u32), Owned>,
 }
 
 impl Writer {
@@ -51,7 +52,7 @@ impl Writer {
     /// What it has of a channel, if it believes that it owns that in this epoch.
     pub(super) fn owned(&self, status: &v2::ChannelStatus) -> Option<&Owned> {
         let ownership = status.ownership?;
-        let owned = self.channels.get(&ownership.channel)?;
+        let owned = self.channels.get(&(ownership.collection, ownership.channel))?;
         (self.member.id() == Some(status.writer) && owned.ownership == ownership).then_some(owned)
     }
 
@@ -84,14 +85,14 @@ impl Writer {
         }
 
         let Some(AskV2::ReportChannel(report)) = v2_body(asked) else { return };
-        let channel = report.ownership.unwrap_or_default().channel;
+        let v2::Ownership { collection, channel, .. } = report.ownership.unwrap_or_default();
         let is_believed = !reply.is_refused(RefusalCode::Precondition);
         context.ledger.check(Invariant::RowStored, is_believed, || {
             format!("{report:?} is refused: {:?}", reply.refusal())
         });
 
         // After a refusal the channel has moved, and the next heartbeat says so. After a lost answer the masters ask again.
-        let Some(owned) = self.channels.get_mut(&channel) else { return };
+        let Some(owned) = self.channels.get_mut(&(collection, channel)) else { return };
         owned.storing.retain(|segment, _| report.stored.iter().all(|it| it.segment != *segment));
         let Some(answer) = reply.to::<v2::ReportChannelRequest>() else { return };
 
@@ -114,13 +115,18 @@ impl Writer {
             let ownership = assignment.ownership.unwrap_or_default();
             let position = String::from_utf8_lossy(&assignment.checkpoint).parse().unwrap_or(0);
             self.channels.insert(
-                ownership.channel,
+                (ownership.collection, ownership.channel),
                 Owned { ownership, position, forgot_at: assignment.version, ..Owned::default() },
             );
         }
 
-        for (channel, owned) in &mut self.channels {
-            owned.read(&context.world.logs[*channel as usize], self.pace, self.proxies_tick);
+        for (&(collection, channel), owned) in &mut self.channels {
+            // The keeper may not have heard the id of its collection yet, but then there are no rows either.
+            if context.world.collection == Some(collection) {
+                owned.read(&context.world.logs[channel as usize], self.pace, self.proxies_tick);
+            } else {
+                owned.tick = answer.proxies_tick.max(owned.tick);
+            }
             owned.is_asked_to_report = answer.report.contains(&owned.ownership);
         }
     }

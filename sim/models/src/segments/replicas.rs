@@ -196,6 +196,12 @@ impl Catalog {
     /// A healthy node loses a replica only to an emptier node.
     fn check_evictions(&self, judge: &mut Judge<'_>, places: (&v2::Place, &v2::Place), commit: &Commit<'_>) {
         let (before, after) = places;
+        // If one entry adds several replicas, a later move follows from an earlier one.
+        let added = after.copies.iter().filter(|new| before.copies.iter().all(|it| it.node != new.node));
+        if self.has_reconciler && added.clone().count() > 1 {
+            return;
+        }
+
         let is_evicted = |old: &&v2::Copy| {
             let has_excuse =
                 self.has_reconciler && (!serves(old) || self.must_move(places, old.node, commit));
@@ -205,8 +211,7 @@ impl Catalog {
 
         for old in before.copies.iter().filter(is_evicted).filter(|old| self.is_open(old.node)) {
             let utilization = self.live_node(old.node).map_or(0.0, |node| self.utilization(node));
-            let added = after.copies.iter().filter(|new| before.copies.iter().all(|it| it.node != new.node));
-            for to in added.filter_map(|new| self.live_node(new.node)) {
+            for to in added.clone().filter_map(|new| self.live_node(new.node)) {
                 let filled = self.used_bytes(to.participant, stays).saturating_add(after.memory_bytes) as f64
                     / to.memory_bytes as f64;
                 judge.check(Promise::ReplicaKept, filled < utilization, || {

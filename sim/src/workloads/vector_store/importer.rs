@@ -18,7 +18,10 @@ pub(super) fn set_up(context: &mut Context<'_>) -> Vec<Next> {
     let requests = COLLECTIONS.map(|name| {
         let query_nodes = context.draws.range(1, 3) as u32;
         let tenant = pb::CreateTenantRequest { name: name.to_owned(), query_nodes, ..Default::default() };
-        [Next::released(Rows::create(name)), Next::released(tenant)]
+        let pb::client_request::Body::CreateCollection(create) = Rows::create(name) else {
+            unreachable!("it creates a collection")
+        };
+        [Next::released(pb::CreateCollectionRequest { channels: 2, ..create }), Next::released(tenant)]
     });
     requests.into_iter().flatten().collect()
 }
@@ -31,8 +34,15 @@ pub(super) fn drop_all() -> impl Iterator<Item = Next> {
 pub(super) fn some_work(context: &mut Context<'_>) -> Next {
     let collection = COLLECTIONS[context.draws.range(0, 1) as usize].to_owned();
     match context.draws.range(0, 19) {
-        0..12 => Next::v2(message!(v2::RegisterSegmentRequest {
+        // Only the leader may say how far the proxies are.
+        0 => Next::v2(message!(v2::ReportChannelRequest {
+            ownership: Some(v2::Ownership::default()),
+            written_below: u64::MAX,
+        })),
+        kind @ 1..12 => Next::v2(message!(v2::RegisterSegmentRequest {
             collection: collection,
+            partition: if kind % 3 == 0 { "_default" } else { "" }.to_owned(),
+            channel: (kind % 2) as u32,
             rows: context.draws.range(1, 65),
             location: format!("{IMPORTS}{}", context.now()),
         })),

@@ -173,9 +173,10 @@ impl Store {
         (!self.runs.is_empty()).then(|| format!("the vector store waits for {}", self.world.awaited))
     }
 
-    /// Whether a request is wrong on purpose: a compaction into the file of its first segment.
+    /// Whether a request is wrong on purpose: a forged tick, or a compaction into the file of its first segment.
     pub(crate) fn is_wrong(&self, request: &v2::Request) -> bool {
-        matches!(&request.body, Some(AskV2::ReplaceSegments(ask))
+        matches!(&request.body, Some(AskV2::ReportChannel(report)) if report.written_below != 0)
+            || matches!(&request.body, Some(AskV2::ReplaceSegments(ask))
             if ask.segments.first().and_then(|id| self.world.locations.get(id)) == Some(&ask.location))
     }
 

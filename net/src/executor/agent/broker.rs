@@ -118,7 +118,7 @@ impl Broker {
         self.storage.note_copy();
     }
 
-    /// Deletes the local resources of an executor that has been removed, which would otherwise keep them for ever. A process
+    /// Deletes the local resources of an executor that has been removed, which would otherwise keep them permanently. A process
     /// that has never been registered deletes nothing: the removed executor may have had a copy of its data directory.
     pub(super) fn kept_out(self: &Arc<Self>) {
         if self.executor.swap(0, Relaxed) != 0 {

@@ -18,7 +18,7 @@ pub(crate) fn predecessor(
     let Some(id) = tables.profiles.newest_with_identity(&request.identity) else { return Ok(None) };
     let Some(node) = tables.places.node(id) else { return Ok(None) };
 
-    // Otherwise two processes with one identity would end each other's registrations for ever.
+    // Otherwise two processes with one identity would end each other's registrations indefinitely.
     if !node.gone && ![0, id.0].contains(&request.previous) {
         return Err(already_exists(format!(
             "identity is {:?}: query node {id} has taken it over; give each process its own identity",

@@ -460,7 +460,7 @@ impl Agent {
     }
 
     fn on_process(&mut self, now: Time, attempt: &AttemptId, event: ProcessEvent) {
-        if event == ProcessEvent::Started {
+        if event.shows_start() {
             self.note_volumes(attempt);
         }
         let is_news = self.attempts.happened(now, attempt, event, &mut self.outputs);

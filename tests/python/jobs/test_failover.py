@@ -1,9 +1,11 @@
 """What outlives the faults of masters and executors: results, running tasks and readiness."""
 
+import fcntl
 import os
 import pathlib
 import shutil
 import signal
+import time
 
 import pytest
 from engines import processes
@@ -137,6 +139,37 @@ def test_batch_tasks_that_start_and_end_during_restarts_run_once_and_leave_nothi
         fleet("job watch work")
         assert sorted(map(int, lines("began"))) == list(range(150))
         wait_until("the guards' files are removed", lambda: not os.listdir("a/guards"))
+
+
+@pytest.mark.parametrize("ends", ["at once", "later"])
+def test_a_task_that_starts_just_before_its_executor_exits_keeps_its_result(ends):
+    with started() as fleet:
+        executor = fleet.agent("a")
+        wait = "" if ends == "at once" else f"until [ -e {fleet.place}/go ]; do sleep 0.05; done"
+        script = pathlib.Path("task").absolute()
+        script.write_text(f"#!/bin/sh\necho >>{fleet.place}/began\n{wait}\n")
+        script.chmod(0o755)
+
+        # A lease on the file delays its execution. The kernel announces that with a signal, here one that is ignored.
+        with script.open() as held:
+            fcntl.fcntl(held, fcntl.F_SETSIG, signal.SIGURG)
+            fcntl.fcntl(held, fcntl.F_SETLEASE, fcntl.F_WRLCK)
+            fleet.apply("", id="work", command=[str(script)], on_interruption="fail", **FREE)
+            wait_until("the start is delayed", lambda: fcntl.fcntl(held, fcntl.F_GETLEASE) != fcntl.F_WRLCK)
+            executor.process.send_signal(signal.SIGUSR1)
+            fleet.until("-o json executor list", "shutting down")
+            # Once a heartbeat has told the executor that it gets no further tasks, it waits for nothing but this start.
+            time.sleep(0.5)
+            executor.process.send_signal(signal.SIGSTOP)
+
+        wait_until("the task runs", lambda: lines("began") and (wait or not processes("executor:", "task-guard")))
+        executor.process.send_signal(signal.SIGCONT)
+        assert executor.process.wait() == 0
+
+        pathlib.Path("go").touch()
+        fleet.agent("a")
+        fleet("job watch work")
+        assert len(lines("began")) == 1
 
 
 def test_an_executor_that_cannot_store_a_result_starts_and_reports_it():

@@ -96,6 +96,7 @@ impl Attempts {
         let mut attempt = Attempt::parked(launch.clone(), Index(0), Time::FAR);
         attempt.started = true;
         attempt.begin_running(now);
+        attempt.note_volumes_used();
 
         let Launch { specification, tail } = launch;
         outputs.push_back(ExecutorOutput::Adopt {

@@ -11,13 +11,25 @@ use quorate_proto::{message, v1 as pb, v2};
 
 const SIGTERM: i32 = 15;
 
+impl ProcessEvent {
+    /// Whether the command has run. One that ends at once may never be reported as started.
+    pub(in crate::agent) const fn shows_start(&self) -> bool {
+        matches!(
+            self,
+            Self::Started | Self::Ended { end: pb::AttemptEnd::Exited | pb::AttemptEnd::Signaled, .. }
+        )
+    }
+}
+
 impl Attempt {
     pub(super) fn begin_running(&mut self, now: Time) {
         self.state = AttemptState::Running;
         self.health.iter_mut().for_each(|health| health.start(now));
         self.readiness.iter_mut().for_each(|readiness| readiness.start(now));
+    }
 
-        // If the executor starts the attempt again by itself, it must not replace a missing volume with an empty one.
+    /// If the executor starts the attempt again by itself, it must not replace a missing volume with an empty one.
+    pub(super) fn note_volumes_used(&mut self) {
         let tail = self.launch.as_mut().and_then(|launch| launch.tail.as_mut());
         tail.into_iter().flat_map(|tail| &mut tail.volumes).for_each(|volume| volume.has_data = true);
     }
@@ -116,6 +128,9 @@ impl Attempts {
         outputs: &mut Outputs,
     ) -> bool {
         let Some(attempt) = self.all.get_mut(id).filter(|attempt| attempt.is_live()) else { return false };
+        if event.shows_start() {
+            attempt.note_volumes_used();
+        }
 
         match event {
             ProcessEvent::Started => {

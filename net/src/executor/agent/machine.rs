@@ -233,13 +233,14 @@ pub trait Machine: Send + Sync + 'static {
     }
 
     /// Called when a guard has reported its start. If the job has `disconnect`, dropping the guard no longer kills the attempt
-    /// from now on, unless the attempt is told to end.
+    /// from now on, unless the attempt is told to end. Returns `false` if that is not certain yet: the guard then reports either
+    /// its start again, or its end.
     fn allow_survival(
         &self,
         _guard: &mut Self::Guard,
         _workplace: &Self::Workplace,
-    ) -> impl Future<Output = ()> + Send {
-        std::future::ready(())
+    ) -> impl Future<Output = bool> + Send {
+        std::future::ready(true)
     }
 
     /// Waits until the executor is to end for a restart, which attempts with `disconnect` survive.

@@ -185,8 +185,10 @@ impl<H: Machine> Supervisor<H> {
                     if report != Some(ProcessEvent::Started) {
                         return report;
                     }
-                    self.shared.machine.allow_survival(guard, workplace).await;
-                    self.say(ProcessEvent::Started).await;
+                    // The agent may exit for a restart as soon as it knows of the start.
+                    if self.shared.machine.allow_survival(guard, workplace).await {
+                        self.say(ProcessEvent::Started).await;
+                    }
                 }
             }
         }

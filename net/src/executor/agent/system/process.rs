@@ -327,8 +327,8 @@ impl Machine for Processes {
         spawn_blocking(move || identity.set_id(id)).await?
     }
 
-    async fn allow_survival(&self, guard: &mut RunningGuard, workplace: &Workplace) {
-        self.arrange_survival(guard, workplace).await;
+    async fn allow_survival(&self, guard: &mut RunningGuard, workplace: &Workplace) -> bool {
+        self.arrange_survival(guard, workplace).await
     }
 
     async fn exit_asked(&self) {
@@ -378,6 +378,7 @@ impl Processes {
             container_start: None,
             is_asked_to_end: false,
             survives: false,
+            awaits_confirmation: false,
         }
     }
 

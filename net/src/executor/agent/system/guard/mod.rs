@@ -82,7 +82,7 @@ pub fn run_guard_os(arguments: &[OsString]) -> ExitCode {
     command.args(rest);
     match Guard::start(terms, command) {
         Ok(mut guard) => {
-            report(terms.mode, &Report::Started { process: guard.first.as_raw_nonzero().get() });
+            guard.report_start();
             guard.watch();
 
             let end = match guard.container.take() {
@@ -189,6 +189,10 @@ impl Guard {
             output,
             survival: None,
         })
+    }
+
+    fn report_start(&self) {
+        report(self.mode, &Report::Started { process: self.first.as_raw_nonzero().get() });
     }
 
     /// Follows orders and reaps children. Returns when everything is to be killed.

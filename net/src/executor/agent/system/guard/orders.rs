@@ -90,6 +90,7 @@ impl Guard {
             Ok(survival) => self.survival = Some(survival),
             Err(error) => warn(&format!("this task will not survive a restart of its executor: {error}")),
         }
+        self.report_start();
     }
 
     fn cancel_survival(&mut self) {

@@ -36,7 +36,7 @@ impl Adoption {
 /// Tells a guard whether to outlive its executor. It is written among the orders, as one with the length of what follows.
 /// Guards of earlier releases would take it for an order to kill.
 pub(in crate::executor::agent) enum Survive {
-    /// With the deposit for the next executor.
+    /// With the deposit for the next executor. The guard confirms it by reporting its start again.
     Begin(SurvivalTerms, Vec<u8>),
     /// The task is being stopped by other means than an order.
     Cancel,

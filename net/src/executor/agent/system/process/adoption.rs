@@ -86,7 +86,7 @@ pub(in crate::executor::agent) struct Adopted {
 pub(super) fn lend(guard: &mut RunningGuard, workplace: &Workplace) -> Option<Loan> {
     let description = Description::of(guard, workplace, guard.survives)?;
     let reports = guard.reports.get_ref();
-    if !reports.buffer().is_empty() || guard.container_start.is_some() {
+    if !reports.buffer().is_empty() || guard.container_start.is_some() || guard.awaits_confirmation {
         return None;
     }
 

@@ -41,6 +41,8 @@ pub(in crate::executor::agent) struct RunningGuard {
     pub(super) is_asked_to_end: bool,
     /// Whether the guard was told to outlive the executor.
     pub(super) survives: bool,
+    /// The guard has not yet confirmed that order, which it does by reporting its start again.
+    pub(super) awaits_confirmation: bool,
 }
 
 /// The ends of a guard's stdin, stdout and stderr.
@@ -119,6 +121,7 @@ impl RunningGuard {
 
         if let Report::Started { process } = report {
             self.process = Some(process);
+            self.awaits_confirmation = false;
         }
         Some(event_of(report))
     }

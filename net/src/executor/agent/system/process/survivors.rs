@@ -40,14 +40,15 @@ use tokio::io::AsyncWriteExt as _;
 const LEAST_WAIT: Duration = Duration::from_millis(100);
 
 impl Processes {
-    /// Tells the guard of a started attempt with `disconnect` to survive this executor.
-    pub(super) async fn arrange_survival(&self, guard: &mut RunningGuard, workplace: &Workplace) {
+    /// Tells the guard of a started attempt with `disconnect` to survive this executor. Returns whether nothing is left to
+    /// arrange. A guard whose task ends before it has read the order stores no result, so its report must be awaited.
+    pub(super) async fn arrange_survival(&self, guard: &mut RunningGuard, workplace: &Workplace) -> bool {
         let attempt = &workplace.attempt;
-        let Some(guards) = &self.guards else { return };
-        if attempt.definition.disconnect.is_none() || guard.is_asked_to_end {
-            return;
+        let Some(guards) = &self.guards else { return true };
+        if attempt.definition.disconnect.is_none() || guard.is_asked_to_end || guard.survives {
+            return true;
         }
-        let Some(description) = Description::of(guard, workplace, true) else { return };
+        let Some(description) = Description::of(guard, workplace, true) else { return false };
 
         let released = pb::PreDispatchRequest {
             specification: Some(attempt.specification.clone()),
@@ -67,7 +68,9 @@ impl Processes {
         };
 
         self.note_survival(guard, workplace);
+        guard.awaits_confirmation = true;
         let _dead = guard.orders.write_all(&Survive::Begin(terms, deposit).encode()).await;
+        false
     }
 
     pub(super) fn note_survival(&self, guard: &mut RunningGuard, workplace: &Workplace) {

@@ -8,6 +8,7 @@ use super::{
 };
 use crate::{
     cluster::Client,
+    config::values::parse_duration,
     failure::Failure,
     output::{
         self, Format, Table,
@@ -19,6 +20,7 @@ use clap::{Args, Subcommand};
 use quorate_core::types::Timestamp;
 use quorate_proto::v1::{self as pb, FieldType};
 use serde_json::{Value, json};
+use std::time::Duration;
 
 pub(super) const EXAMPLES: &str = "\
 Examples:
@@ -61,6 +63,15 @@ pub(super) enum CollectionCommand {
     /// Load a collection's stored segments (groups of rows) on query nodes, the processes that serve queries, or change the number of replicas
     #[command(after_help = EXAMPLES)]
     Load(LoadArgs),
+    /// Wait until query nodes (the processes that serve queries) have loaded all replicas of a collection, without changing how it is loaded
+    #[command(after_help = EXAMPLES)]
+    Wait {
+        /// Name of the collection
+        name: String,
+        /// Fail if the replicas are not loaded after this long
+        #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = parse_duration)]
+        within: Duration,
+    },
     /// Unload a collection from the memory of the processes that serve queries (query nodes)
     #[command(after_help = EXAMPLES)]
     Release {
@@ -148,6 +159,9 @@ impl CollectionCommand {
             Self::List => list(&cluster, shared.output).await,
             Self::Statistics(args) => args.run(&cluster, shared.output).await,
             Self::Load(args) => args.run(&cluster, shared.output).await,
+            Self::Wait { name, within } => {
+                load::report_progress(&cluster, &name, Some(within), shared.output).await
+            }
             Self::Release { name } => load::release(&cluster, name, shared.output).await,
             Self::Routes { name } => load::routes(&cluster, name, shared.output).await,
             Self::Watch(watch) => watch.run(&cluster, pb::Feed::Definitions, shared.output, definition).await,

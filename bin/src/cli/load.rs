@@ -1,4 +1,4 @@
-//! `quorate collection load`, `release`, `routes` and `statistics`: a collection on its query nodes.
+//! `quorate collection load`, `wait`, `release`, `routes` and `statistics`: a collection on its query nodes.
 
 use super::job::selector;
 use crate::{
@@ -64,45 +64,77 @@ impl LoadArgs {
                 replicas: replicas,
                 tenant: tenant,
                 required: required,
-                spread: spread,
+                spread: spread.clone(),
                 // 0 would choose the default.
                 load_timeout_ms: load_timeout.map_or(0, |it| (it.as_millis() as u64).max(1)),
             }))
             .await?;
 
-        let began = Instant::now();
-        let describe = message!(v2::DescribePartitionRequest { collection: name.clone() });
-        let (description, progress) = loop {
-            let description = cluster.call_v2(describe.clone()).await?;
-            let v2::Statistics { served, flushed, under_replicated, lacking, .. } =
-                description.statistics.unwrap_or_default();
-            let is_loading = served < flushed || under_replicated + lacking > 0 || description.is_changing;
-            let mut progress = format!("query nodes serve {served} of its {flushed} flushed segments");
-            if under_replicated > 0 {
-                progress =
-                    format!("{progress}; {under_replicated} have fewer than {replicas} loaded replicas");
-            } else if lacking > 0 {
-                progress = format!("{progress}; {lacking} have no eligible query node to move to");
-            }
-
-            match wait {
-                Some(wait) if is_loading && began.elapsed() >= wait => {
-                    let failure =
-                        Failure::refused(format!("collection {name} is still being loaded: {progress}"));
-                    return Err(failure.with_next(
-                        "run `quorate query-node list` to check that there are enough query nodes, that they have free memory, and that their loads succeed",
-                    ));
-                }
-                Some(_) if is_loading => sleep(CATALOG_POLL).await,
-                Some(_) | None => break (description, progress),
-            }
-        };
-
-        if format == Format::Json {
-            return output::json(&catalog::description(&description));
+        if !spread.is_empty() {
+            warn_of_unknown_label(cluster, &spread).await;
         }
-        output::line(&format!("collection {name} is loaded: {progress}"))
+        report_progress(cluster, &name, wait, format).await
     }
+}
+
+/// This is no error, because nodes with the label may join later. The caller may also lack the permission to list nodes.
+async fn warn_of_unknown_label(cluster: &Client, label: &str) {
+    let Ok(list) = cluster.call_v2(v2::ListQueryNodesRequest::default()).await else { return };
+    if !list.nodes.is_empty() && list.nodes.iter().flat_map(|node| &node.labels).all(|it| it.name != label) {
+        output::note(&format!(
+            "warning: no query node has the label {label:?}, so replicas are spread only across hosts"
+        ));
+    }
+}
+
+/// Prints how much of a collection is loaded. With `wait`, it first waits until all replicas are loaded.
+pub(super) async fn report_progress(
+    cluster: &Client,
+    name: &str,
+    wait: Option<Duration>,
+    format: Format,
+) -> Result<(), Failure> {
+    let began = Instant::now();
+    let describe = message!(v2::DescribePartitionRequest { collection: name.to_owned() });
+    let (description, progress) = loop {
+        let description = cluster.call_v2(describe.clone()).await?;
+        if description.replicas == 0 {
+            return Err(Failure::refused(format!("collection {name} is not loaded"))
+                .with_next(format!("run `quorate collection load {name}`")));
+        }
+
+        let (is_loading, progress) = progress(&description);
+        match wait {
+            Some(wait) if is_loading && began.elapsed() >= wait => {
+                let failure =
+                    Failure::refused(format!("collection {name} is still being loaded: {progress}"));
+                return Err(failure.with_next(
+                    "run `quorate query-node list` to check that there are enough query nodes, that they have free memory, and that their loads succeed",
+                ));
+            }
+            Some(_) if is_loading => sleep(CATALOG_POLL).await,
+            Some(_) | None => break (description, progress),
+        }
+    };
+
+    if format == Format::Json {
+        return output::json(&catalog::description(&description));
+    }
+    output::line(&format!("collection {name} is loaded: {progress}"))
+}
+
+/// Whether replicas remain to be loaded, and the progress in words.
+fn progress(description: &v2::Description) -> (bool, String) {
+    let v2::Statistics { served, flushed, under_replicated, lacking, .. } =
+        description.statistics.unwrap_or_default();
+    let detail = match (under_replicated, lacking) {
+        (0, 0) => String::new(),
+        (0, _) => format!("; {lacking} have no eligible query node to move to"),
+        _ => format!("; {under_replicated} have fewer than {} loaded replicas", description.replicas),
+    };
+
+    let is_loading = served < flushed || under_replicated + lacking > 0 || description.is_changing;
+    (is_loading, format!("query nodes serve {served} of its {flushed} flushed segments{detail}"))
 }
 
 impl StatisticsArgs {

@@ -204,7 +204,11 @@ fn remark(of: &str, barrier: &v2::Barrier) -> Option<String> {
         Some(it) => Some(format!("no writer reports on channel {} of collection {}: the {of} are {lag} behind", it.channel, it.collection)),
         None => barrier.stuck.then(|| {
             let name = output::harmless(&barrier.slowest_name);
-            format!("the tick of the {of} is stuck, {lag} behind: repair {name}, or run `quorate participant remove {}`", barrier.slowest)
+            let only = match barrier.slowest_collections.join(", ") {
+                names if names.is_empty() => names,
+                names => format!(" for {}", output::harmless(&names)),
+            };
+            format!("the tick of the {of} is stuck{only}, {lag} behind: repair {name}, or run `quorate participant remove {}`", barrier.slowest)
         }),
     }
 }

@@ -54,8 +54,8 @@ pub(super) enum QueryNodeCommand {
     /// Each segment is loaded on another query node before the drained node releases it.
     #[command(after_help = EXAMPLES)]
     Drain {
-        /// ID of the query node
-        id: u64,
+        /// ID, identity or name of the query node
+        id: String,
         /// End the drain, like `quorate query-node undrain`
         #[arg(long)]
         undo: bool,
@@ -63,8 +63,8 @@ pub(super) enum QueryNodeCommand {
     /// Allow a drained query node (a process that serves queries) to load data again
     #[command(after_help = EXAMPLES)]
     Undrain {
-        /// ID of the query node
-        id: u64,
+        /// ID, identity or name of the query node
+        id: String,
     },
 }
 
@@ -90,19 +90,19 @@ impl QueryNodeCommand {
                 print(&list, wide)
             }
             Self::CanStop { node, wait } => can_stop(&cluster, &node, wait.unwrap_or_default(), json).await,
-            Self::Drain { id, undo } => drain(&cluster, id, undo, json).await,
-            Self::Undrain { id } => drain(&cluster, id, true, json).await,
+            Self::Drain { id, undo } => drain(&cluster, &id, undo, json).await,
+            Self::Undrain { id } => drain(&cluster, &id, true, json).await,
         }
     }
 }
 
 /// The query node that an operator means by an id, an identity or a name, in this order.
-fn find<'a>(list: &'a v2::ListQueryNodesReply, wanted: &str) -> Result<&'a v2::QueryNodeStatus, Failure> {
+fn find<'a>(nodes: &'a [v2::QueryNodeStatus], wanted: &str) -> Result<&'a v2::QueryNodeStatus, Failure> {
     let keys: [fn(&v2::QueryNodeStatus) -> String; 3] =
         [|it| it.participant.to_string(), |it| it.identity.clone(), |it| it.name.clone()];
 
     for key in keys.into_iter().filter(|_| !wanted.is_empty()) {
-        match Vec::from_iter(list.nodes.iter().filter(|node| key(node) == wanted))[..] {
+        match Vec::from_iter(nodes.iter().filter(|node| key(node) == wanted))[..] {
             [] => {}
             [node] => return Ok(node),
             _ => {
@@ -118,7 +118,7 @@ async fn can_stop(cluster: &Client, wanted: &str, wait: Duration, json: bool) ->
     let began = Instant::now();
     loop {
         let list = cluster.call_v2(v2::ListQueryNodesRequest::default()).await?;
-        let node = find(&list, wanted)?;
+        let node = find(&list.nodes, wanted)?;
         let (id, last) = (node.participant, node.last_replicas);
 
         // Older masters leave out the counts, which must not read as a yes.
@@ -155,7 +155,14 @@ async fn can_stop(cluster: &Client, wanted: &str, wait: Duration, json: bool) ->
     }
 }
 
-async fn drain(cluster: &Client, id: u64, undo: bool, json: bool) -> Result<(), Failure> {
+async fn drain(cluster: &Client, wanted: &str, undo: bool, json: bool) -> Result<(), Failure> {
+    let id = if let Ok(id) = wanted.parse() {
+        id
+    } else {
+        let list = cluster.call_v2(v2::ListQueryNodesRequest::default()).await?;
+        find(&list.nodes, wanted).or_else(|error| find(&list.away, wanted).or(Err(error)))?.participant
+    };
+
     cluster.call_v2(message!(v2::DrainQueryNodeRequest { participant: id, undo: undo })).await?;
     if json {
         return output::json(&json!({ "id": id, "draining": !undo }));
@@ -170,44 +177,50 @@ async fn drain(cluster: &Client, id: u64, undo: bool, json: bool) -> Result<(), 
 }
 
 fn print(list: &v2::ListQueryNodesReply, wide: bool) -> Result<(), Failure> {
-    let state = |node: &v2::QueryNodeStatus| if node.draining { "draining" } else { "open" }.to_owned();
-    if wide {
-        let mut table = Table::new([
-            "ID", "IDENTITY", "STATE", "SERVING", "LAST", "LOADING", "FAILING", "HOST", "LABELS",
-        ]);
-        let nodes = list.nodes.iter().map(|node| (node, state(node)));
-        for (node, state) in nodes.chain(list.away.iter().map(|node| (node, "away".to_owned()))) {
-            table.row([
-                node.participant.to_string(),
-                node.identity.clone(),
-                state,
-                node.serving.to_string(),
-                node.last_replicas.to_string(),
-                node.loading.to_string(),
-                node.failing.to_string(),
-                node.host.clone(),
-                Vec::from_iter(node.labels.iter().map(|it| format!("{}={}", it.name, it.value))).join(","),
-            ]);
-        }
-        table.print()?;
-    } else {
-        let mut table =
-            Table::new(["ID", "NAME", "STATE", "SEGMENTS", "LOADING", "BYTES IN USE", "OF", "ADDRESS"]);
-        for node in &list.nodes {
-            table.row([
-                node.participant.to_string(),
-                node.name.clone(),
-                state(node),
-                node.segments.to_string(),
-                node.loading.to_string(),
-                node.used_bytes.to_string(),
-                node.memory_bytes.to_string(),
-                node.address.clone(),
-            ]);
-        }
-        table.print()?;
-    }
+    if wide { wide_table(list) } else { table(list) }.print()?;
     notes(list).iter().try_for_each(|note| output::line(note))
+}
+
+fn state(node: &v2::QueryNodeStatus) -> String {
+    if node.draining { "draining" } else { "open" }.to_owned()
+}
+
+fn wide_table(list: &v2::ListQueryNodesReply) -> Table {
+    let mut table =
+        Table::new(["ID", "IDENTITY", "STATE", "SERVING", "LAST", "LOADING", "FAILING", "HOST", "LABELS"]);
+    let nodes = list.nodes.iter().map(|node| (node, state(node)));
+    for (node, state) in nodes.chain(list.away.iter().map(|node| (node, "away".to_owned()))) {
+        table.row([
+            node.participant.to_string(),
+            node.identity.clone(),
+            state,
+            node.serving.to_string(),
+            node.last_replicas.to_string(),
+            node.loading.to_string(),
+            node.failing.to_string(),
+            node.host.clone(),
+            Vec::from_iter(node.labels.iter().map(|it| format!("{}={}", it.name, it.value))).join(","),
+        ]);
+    }
+    table
+}
+
+fn table(list: &v2::ListQueryNodesReply) -> Table {
+    let mut table =
+        Table::new(["ID", "NAME", "STATE", "SEGMENTS", "LOADING", "BYTES IN USE", "OF", "ADDRESS"]);
+    for node in &list.nodes {
+        table.row([
+            node.participant.to_string(),
+            node.name.clone(),
+            state(node),
+            node.segments.to_string(),
+            node.loading.to_string(),
+            node.used_bytes.to_string(),
+            node.memory_bytes.to_string(),
+            node.address.clone(),
+        ]);
+    }
+    table
 }
 
 fn notes(list: &v2::ListQueryNodesReply) -> Vec<String> {

@@ -200,6 +200,8 @@ impl Ticks {
         if let Some(slowest) = of_role().min_by_key(|it| self.of_participant(state, it, proxies)) {
             barrier.slowest = slowest.id;
             barrier.slowest_name.clone_from(&slowest.name);
+            let profile = state.catalog().profiles.get(ParticipantId(slowest.id));
+            barrier.slowest_collections = profile.map(|it| it.collections.clone()).unwrap_or_default();
         }
     }
 }

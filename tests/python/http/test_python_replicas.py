@@ -212,6 +212,56 @@ def test_doctor_finds_a_node_whose_last_replica_exceeds_its_memory(fleet):
     wait_until("the end of the finding", lambda: "query-node-overfull" not in fleet.findings())
 
 
+def test_doctor_finds_replicas_in_one_failure_domain(fleet):
+    def load(label):
+        return fleet.cluster.quorate("collection", "load", "rows", "--replicas", 2, "--spread", label).stderr
+
+    def advice():
+        findings = fleet.client.call("v2/doctor/examine")["findings"]
+        return "".join(json.dumps(it) for it in findings if it["kind"] == "segments-colocated")
+
+    for name in "a1", "a2":
+        fleet.node(name, labels={"host": name, "zone": "a"})
+    fleet.register(3)
+
+    assert 'no query node has the label "zome"' in load("zome")
+    wait_until("a finding", lambda: "no query node has the label `zome`" in advice())
+    assert load("zone") == ""
+    wait_until("another finding", lambda: "another `zone`" in advice() and "3 of the segments" in advice())
+
+    fleet.node("b1", labels={"host": "b1", "zone": "b"})
+    wait_until("the spread", lambda: not fleet.client.call("v2/partitions/describe", collection="rows")["statistics"]["colocated"])
+    assert advice() == ""
+
+
+def test_a_file_that_no_node_can_load_is_one_finding(fleet):
+    def fail():
+        raise FileNotFoundError("file-0")
+
+    for name in "one", "two":
+        fleet.node(name, fail)
+    fleet.register()
+    wait_until("a finding", lambda: "2 query nodes have the same" in fleet.findings().get("query-node-failing", ""))
+
+
+@pytest.mark.parametrize("change", ["query-node drain one", "query-node drain node", "collection load rows --required pool=gpu"])
+def test_wait_and_doctor_notice_replicas_that_cannot_move(fleet, change):
+    segments = fleet.register()
+    fleet.serves(fleet.node("node", identity="one"), segments)
+
+    fleet.cluster.quorate(*change.split())
+    wait_until("a finding", lambda: "segments-unassigned" in fleet.findings())
+    refused = fleet.cluster.quorate("collection", "wait", "rows", "--within", "100ms", check=False)
+    assert refused.returncode == 1 and "1 have no eligible query node" in refused.stderr
+
+    other = fleet.node("other", labels={"pool": "gpu"})
+    fleet.cluster.quorate("collection", "wait", "rows")
+    assert fleet.served_by(other) == set(segments)
+
+    fleet.cluster.quorate("collection", "release", "rows")
+    assert "is not loaded" in fleet.cluster.quorate("collection", "wait", "rows", check=False).stderr
+
+
 def test_a_proxy_writes_only_to_its_collections(fleet):
     with pytest.raises(TypeError, match="a list of names"):
         quorate.Proxy(fleet.client, "proxy", collections="rows")

@@ -35,6 +35,15 @@ impl Tables {
         }))
     }
 
+    pub(crate) fn colocated_collections(&self) -> impl Iterator<Item = v2::Description> {
+        let loaded = self.catalog.all().filter(|it| self.places.load(CollectionId(it.id)).is_some());
+        loaded
+            .filter_map(|it| {
+                self.describe(&message!(v2::DescribePartitionRequest { collection: it.name.clone() })).ok()
+            })
+            .filter(|it| it.statistics.is_some_and(|sums| sums.colocated > 0))
+    }
+
     pub(super) fn get_segment(&self, request: &v2::GetSegmentRequest) -> Result<v2::Segment, pb::Refusal> {
         let catalog = &self.catalog;
         let id = SegmentId(request.id);

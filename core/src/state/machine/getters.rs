@@ -534,6 +534,11 @@ impl State {
         self.tables.catalog.list_query_nodes()
     }
 
+    /// The loaded collections that have segments whose replicas all share one failure domain.
+    pub fn colocated_collections(&self) -> impl Iterator<Item = v2::Description> {
+        self.tables.catalog.colocated_collections()
+    }
+
     /// The tables of the catalog, for what a leader adds to them from its memory.
     pub(crate) const fn catalog(&self) -> &crate::state::catalog::Tables {
         &self.tables.catalog

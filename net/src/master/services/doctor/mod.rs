@@ -1,5 +1,6 @@
 //! The service `quorate.v2.Doctor`: what is wrong with the cluster, as this master sees it.
 
+mod collections;
 mod findings;
 mod grants;
 mod masters;

@@ -1,11 +1,15 @@
 //! Judges what the cluster runs for its users, as far as the caller may read that.
 
-use super::{super::Api, findings::Findings};
+use super::{
+    super::Api,
+    collections::{segments, ticks},
+    findings::Findings,
+};
 use crate::{
     errors::{describe, status_of},
     shared::{
         limits::CALL_TIMEOUT,
-        rt::{Duration, sleep, timeout, wall_ms},
+        rt::{timeout, wall_ms},
     },
 };
 use quorate_core::{
@@ -19,8 +23,6 @@ use tonic::{Code, Status};
 
 /// How old the last backup may be by default: a weekly one is enough.
 const BACKUP_WITHIN_MS: u64 = 8 * 86_400_000;
-/// The first writer after a pause begins far behind, and has caught up by then.
-const SECOND_LOOK: Duration = Duration::from_millis(500);
 
 /// Fails if this master serves nothing, so that the client asks another.
 pub(super) async fn examine(
@@ -243,81 +245,6 @@ fn failures(findings: &mut Findings, state: &State) {
             );
         }
     }
-}
-
-fn segments(findings: &mut Findings, state: &State) {
-    let v2::ListQueryNodesReply { nodes, unserved, under_replicated, lacking, .. } = state.query_nodes();
-    if unserved > 0 {
-        findings.critical(
-            "segments-unserved",
-            format!("reads are blocked because no query node serves {unserved} of the segments"),
-            "run `quorate query-node list`; add a node if all nodes are full, or check the log of any node that is stuck loading",
-        );
-    }
-    if under_replicated > unserved {
-        findings.warning(
-            "segments-under-replicated",
-            format!(
-                "{} of the segments have fewer loaded replicas than requested",
-                under_replicated - unserved
-            ),
-            match lacking {
-                0 => "stop no query node until they are loaded; `quorate query-node list` shows the progress",
-                _ => "add query nodes or memory, or load the collection with fewer replicas",
-            },
-        );
-    }
-    if lacking > 0 && under_replicated == 0 && !nodes.iter().any(|node| node.loading > 0) {
-        findings.warning(
-            "segments-unassigned",
-            format!("no eligible query node can take a replica of {lacking} of the segments"),
-            "add query nodes or memory, or check the drains and the collections' `--required` selectors",
-        );
-    }
-
-    for node in nodes {
-        let name = format!("query node {} ({})", node.participant, node.name);
-        if node.suspect || node.failing > 0 {
-            findings.warning(
-                "query-node-failing",
-                format!("{name} has trouble loading: {}", node.failure),
-                "check its log and its access to the storage; if loads are only slow, raise `--load-timeout` of `quorate collection load`",
-            );
-        }
-        // While loads are under way, the node is still giving up replicas.
-        if node.used_bytes > node.memory_bytes && node.segments == node.last_replicas {
-            findings.warning(
-                "query-node-overfull",
-                format!("{name} holds {} bytes in {} bytes of memory", node.used_bytes, node.memory_bytes),
-                "add a query node: no other node has memory for the last replicas that this one holds",
-            );
-        }
-    }
-}
-
-async fn ticks(findings: &mut Findings, api: &Api) -> Result<(), Status> {
-    let (_, mut status) = api.ask_v2(v2::GetTicksRequest::default()).await?;
-    if status.writers.as_ref().is_some_and(|it| it.stuck) {
-        sleep(SECOND_LOOK).await;
-        (_, status) = api.ask_v2(v2::GetTicksRequest::default()).await?;
-    }
-
-    for (of, barrier) in [("proxies", status.proxies), ("writers", status.writers)] {
-        let Some(v2::Barrier { lag_ms, slowest, slowest_name, unread, .. }) = barrier.filter(|it| it.stuck)
-        else {
-            continue;
-        };
-        let cause =
-            format!("reads are blocked because the time tick of the {of} is {} s behind", lag_ms / 1_000);
-        let next = match unread {
-            Some(_) => {
-                "start a writer; `quorate channel list` shows which channel is not being read".to_owned()
-            }
-            None => format!("restart {slowest_name}, or run `quorate participant remove {slowest}`"),
-        };
-        findings.critical("tick-stuck", cause, &next);
-    }
-    Ok(())
 }
 
 async fn migrations(findings: &mut Findings, api: &Api) -> Result<(), Status> {

@@ -16,6 +16,8 @@
 //!    the membership, so a node with unapplied entries does not stand for election. If a driver has never
 //!    reported, each election timeout yields a [`TraceEvent::NoVote`] that says so.
 //! 3. Call [`Raft::start_read_round`] and [`Raft::replicate`], and take all writes and all effects.
+//!
+//! `examples/counter.rs` is a complete driver for a replicated counter.
 
 mod accounting;
 pub mod agreement;
@@ -43,23 +45,27 @@ pub mod wire;
 #[cfg(test)]
 mod tests;
 
-use crate::{
+// The types in a driver's calls, so that a driver needs no other crate.
+pub use bytes::Bytes;
+pub use membership::Membership;
+pub use message::Message;
+pub use quorate_base::{
     config::{FlowControl, Timing},
-    entry::{Entry, HardState, LogPosition},
+    entry::{Entry, HardState, LogPosition, Write},
+    trace::TraceEvent,
+    types::{Index, NodeId, StateHash, Term, Time, WriteId},
+};
+
+use crate::{
     fingerprint::Fingerprint,
     mark::CodePath,
     point::{FaultPoint, Points},
     random::Rng,
-    trace::{StepDown, TraceEvent},
-    types::StateHash,
-    types::{Index, NodeId, Term, Time},
+    trace::StepDown,
 };
-use bytes::Bytes;
 use durable::Durability;
 use leading::Leading;
 use log::Log;
-use membership::Membership;
-use message::Message;
 use progress::Progress;
 use quorate_base::{config, entry, fingerprint, limits, mark, point, random, trace, types};
 use snapshot::Receiving;

@@ -17,7 +17,8 @@
 //! once even so. Common requests have a method, such as [`Client::submit_job`] and [`Client::watch_job`]; [`Client::call`] takes any
 //! request of [`api`]. The directory `examples` has a program for keys, and one that submits a job and watches it.
 //!
-//! A program that only calls a cluster builds sooner with the crate `quorate-client`, which this one re-exports.
+//! A program that only calls a cluster builds sooner with the crate `quorate-client`, which this one re-exports. To test
+//! such a program, [`TestCluster`] runs masters in its own process.
 //!
 //! # The runtime
 //!
@@ -32,6 +33,9 @@ mod master;
 mod tools;
 pub mod worker;
 
+// Masters in the process of a test. No program uses this.
+mod test_cluster;
+
 // What they build on.
 mod shared;
 pub mod storage;
@@ -44,6 +48,7 @@ mod released_paths;
 
 pub use released_paths::*;
 pub use shared::progress;
+pub use test_cluster::{TestCluster, TestClusterBuilder};
 #[doc(hidden)]
 pub use tools::floor::serve_floor;
 

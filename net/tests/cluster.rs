@@ -2,6 +2,8 @@
 #![cfg(not(madsim))]
 #![allow(missing_docs, clippy::unwrap_used)]
 
+#[path = "cluster/test_cluster.rs"]
+mod test_cluster;
 #[path = "cluster/vector_store.rs"]
 mod vector_store;
 
@@ -36,7 +38,6 @@ struct Cluster {
     /// Masters that join an existing cluster.
     joined: BTreeSet<NodeId>,
     timing: Timing,
-    level: u32,
     /// The ports of all masters, also of those that are down.
     ports: Vec<ReservedPort>,
 }
@@ -53,10 +54,6 @@ impl Cluster {
     }
 
     async fn start_with(name: &str, timing: Timing) -> Self {
-        Self::start_at(name, timing, quorate_core::level::FEATURE_LEVEL).await
-    }
-
-    async fn start_at(name: &str, timing: Timing, level: u32) -> Self {
         let directory = std::env::temp_dir().join(format!("quorate-net-{}-{name}", process::id()));
         let _ = fs::remove_dir_all(&directory);
         let ports: Vec<_> = (0..6).map(|_| ReservedPort::new().unwrap()).collect();
@@ -68,7 +65,7 @@ impl Cluster {
         let members = members.collect();
         let nodes = BTreeMap::new();
         let joined = BTreeSet::new();
-        let mut cluster = Self { directory, members, nodes, joined, timing, level, ports };
+        let mut cluster = Self { directory, members, nodes, joined, timing, ports };
         cluster.start_all().await;
         cluster
     }
@@ -87,7 +84,7 @@ impl Cluster {
             log_bytes: quorate_core::contract::LogBytes::default(),
             snapshot_rate: 0,
             flow: FlowControl::default(),
-            level: self.level,
+            level: quorate_core::level::FEATURE_LEVEL,
         };
         ServerConfig {
             core,

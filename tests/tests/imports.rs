@@ -103,7 +103,7 @@ fn the_programs_of_the_runtime_use_only_storage_and_what_they_share() {
         "shared" => 0,
         "storage" => 1,
         "master" | "executor" | "worker" | "tools" => 2,
-        "released" | "released_paths" | "fuzzing" => 3,
+        "released" | "released_paths" | "fuzzing" | "test_cluster" => 3,
         _ => panic!("{module} belongs into one of the folders of net/src"),
     };
 

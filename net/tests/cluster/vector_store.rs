@@ -1,14 +1,13 @@
 //! The writers and query nodes of the client library.
 
-use super::{Cluster, until};
+use super::until;
 use bytes::Bytes;
 use quorate_core::{
-    contract::Timing,
     level::{FEATURE_LEVEL, V2_LEVEL},
     routes::Routes,
 };
 use quorate_net::{
-    Client, ClientError,
+    Client, ClientError, TestCluster,
     client::{Batch, QueryNode, Writer},
     rt::{Duration, lock},
 };
@@ -19,7 +18,7 @@ const NAME: &str = "photos";
 
 /// A loaded collection with one channel and one row.
 struct Store {
-    cluster: Cluster,
+    cluster: TestCluster,
     client: Client,
     writer: Writer<&'static str>,
     segment: u64,
@@ -35,8 +34,8 @@ fn request(identity: &str, memory_bytes: u64) -> v2::JoinRequest {
 }
 
 impl Store {
-    async fn start(name: &str, level: u32) -> Self {
-        let cluster = Cluster::start_at(name, Timing::default(), level).await;
+    async fn start(level: u32) -> Self {
+        let cluster = TestCluster::builder(3).configure(|it| it.level = level).start().await.unwrap();
         let client = cluster.client();
         let settings = message!(v2::TickSettings { reservation_ms: 500 });
         let configure = message!(v2::ConfigureTicksRequest { settings: Some(settings) });
@@ -98,7 +97,7 @@ impl Store {
 
 #[tokio::test]
 async fn a_writer_rejects_outdated_reads_and_serves_stale_ones_without_masters() {
-    let mut store = Store::start("stale-reads", FEATURE_LEVEL).await;
+    let mut store = Store::start(FEATURE_LEVEL).await;
     let owner =
         |routes: &Routes| routes.channels().first()?.status.as_ref()?.ownership.filter(|it| it.epoch > 0);
     let follow = async || {
@@ -123,14 +122,16 @@ async fn a_writer_rejects_outdated_reads_and_serves_stale_ones_without_masters()
     assert!(store.writer.rows(later, version, 0, |_| true).await.is_err());
     assert!(store.writer.rows(owned, 0, 0, |_| true).await.is_err());
 
-    store.cluster.stop_all().await;
+    for id in store.cluster.masters() {
+        store.cluster.kill(id).await;
+    }
     assert_eq!(store.writer.rows(owned, version, 0, |_| true).await.unwrap().batches[0].data, "row");
 }
 
 #[tokio::test]
 async fn a_failed_load_is_repeated_with_a_new_epoch_or_on_an_older_cluster_with_the_same() {
     for level in [FEATURE_LEVEL, V2_LEVEL] {
-        let store = Store::start(&format!("failed-load-{level}"), level).await;
+        let store = Store::start(level).await;
         let (node, epochs) = store.node("", 1).await;
         assert!(node.segment(store.segment).is_err());
 
@@ -146,7 +147,7 @@ async fn a_failed_load_is_repeated_with_a_new_epoch_or_on_an_older_cluster_with_
 
 #[tokio::test]
 async fn a_removed_node_keeps_its_data_but_does_not_take_back_its_identity() {
-    let store = Store::start("removed-node", FEATURE_LEVEL).await;
+    let store = Store::start(FEATURE_LEVEL).await;
     let (node, epochs) = store.node("one", 0).await;
     store.flush().await;
     store.await_segment(&node).await;

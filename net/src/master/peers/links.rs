@@ -14,8 +14,8 @@ use quorate_core::{
     types::NodeId,
 };
 use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex},
+    collections::{BTreeMap, BTreeSet},
+    sync::{Arc, Mutex, OnceLock},
 };
 
 /// The addresses of the members, shared with other tasks. The driver keeps it up to date.
@@ -25,6 +25,8 @@ pub(crate) struct Directory {
     /// Nodes that have opened a stream to this one. They are answered on it while there is no stream to them: such a node may
     /// be unknown here, or may have another address than this node knows.
     incoming: Arc<Mutex<BTreeMap<NodeId, Arc<Outbox>>>>,
+    /// The nodes beyond the partition of a test cluster. It is never set in production, where it therefore costs no lock.
+    unreachable: Arc<OnceLock<Mutex<BTreeSet<NodeId>>>>,
 }
 
 /// The members at one time.
@@ -39,7 +41,7 @@ impl Directory {
     /// Starts with these members; the driver replaces them when they change.
     pub(crate) fn new(members: BTreeMap<NodeId, MemberAddress>) -> Self {
         let known = Arc::new(Mutex::new(Arc::new(Known { members, outboxes: BTreeMap::new() })));
-        Self { known, incoming: Arc::default() }
+        Self { known, incoming: Arc::default(), unreachable: Arc::default() }
     }
 
     /// The present members.
@@ -61,6 +63,15 @@ impl Directory {
         let outbox = Arc::new(Outbox::default());
         incoming.insert(node, Arc::clone(&outbox));
         Some(IncomingPeer { node, outbox, incoming: Arc::clone(&self.incoming) })
+    }
+
+    /// Loses the messages to these nodes from now on, and to no others.
+    pub(crate) fn drop_messages_to(&self, nodes: BTreeSet<NodeId>) {
+        *lock(self.unreachable.get_or_init(Mutex::default)) = nodes;
+    }
+
+    fn is_unreachable(&self, node: NodeId) -> bool {
+        self.unreachable.get().is_some_and(|nodes| lock(nodes).contains(&node))
     }
 
     fn incoming_from(&self, node: NodeId) -> Option<Arc<Outbox>> {
@@ -135,6 +146,10 @@ impl Links {
     /// Queues a message for its receiver: on the stream to it if that is open, else on the one that the receiver opened,
     /// else for the next connection. Drops the message if the receiver is neither a member nor connected.
     pub(crate) fn push(&self, to: NodeId, lane: Lane, message: PeerMessage) {
+        if self.directory.is_unreachable(to) {
+            return;
+        }
+
         let own = self.open.get(&to).map(|open| &open.outbox);
         if let Some(outbox) = own.filter(|outbox| outbox.flows()) {
             outbox.push(lane, message);

@@ -89,7 +89,7 @@ impl Node {
             answer.take.iter_mut().for_each(|assignment| assignment.version = state.index().0);
             lead.ticks.hear_writer(id, state.index(), channels);
         } else {
-            catalog.query_node_duties(id, &mut answer);
+            catalog.query_node_duties(id, state.write_level(), &mut answer);
         }
 
         let tick =

@@ -8,10 +8,7 @@ use super::{
     pages,
     reading::{RequestView, is_denial, refusal},
 };
-use crate::{
-    common::{event::Busy, fixtures::UNREACHED},
-    metrics::situation::Situation,
-};
+use crate::{common::fixtures::UNREACHED, metrics::situation::Situation};
 use bytes::Bytes;
 use quorate_core::{
     command::LogCommand,
@@ -236,17 +233,19 @@ impl Answers {
         &self,
         ledger: &mut Ledger,
         client: u8,
-        busy: &Busy,
+        (request, floor): (RequestView<'_>, Index),
         reply: &pb::ClientReply,
     ) -> Index {
-        if !matches!(
-            busy.request.body,
-            Some(Ask::Heartbeat(_) | Ask::WorkerHeartbeat(_) | Ask::KeepSession(_))
-        ) {
-            return busy.floor;
+        let is_renewal =
+            matches!(
+                request.v1.body,
+                Some(Ask::Heartbeat(_) | Ask::WorkerHeartbeat(_) | Ask::KeepSession(_))
+            ) || request.v2.is_some_and(|it| matches!(it.body, Some(AskV2::ParticipantHeartbeat(_))));
+        if !is_renewal {
+            return floor;
         }
 
-        if (1..busy.floor.0).contains(&reply.index) {
+        if (1..floor.0).contains(&reply.index) {
             ledger.reach(Situation::RenewalBehindRead);
         }
         self.leaders_floors[&client]

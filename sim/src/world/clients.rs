@@ -305,7 +305,7 @@ impl World {
         let reply = &answer.reply;
 
         let request = client.view(busy);
-        let floor = oracles.answers.floor_of(ledger, place, busy, reply);
+        let floor = oracles.answers.floor_of(ledger, place, (request, busy.floor), reply);
         oracles.answers.check_answer(
             ledger,
             &oracles.consensus,

@@ -82,7 +82,8 @@ impl Fleet {
 
     fn duties(&self, node: u64) -> v2::ParticipantHeartbeatReply {
         let mut answer = v2::ParticipantHeartbeatReply::default();
-        self.world.state.catalog().query_node_duties(ParticipantId(node), &mut answer);
+        let state = &self.world.state;
+        state.catalog().query_node_duties(ParticipantId(node), state.write_level(), &mut answer);
         answer
     }
 

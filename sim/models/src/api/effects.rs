@@ -133,8 +133,12 @@ fn of_query_nodes(state: &State, request: &RequestV2) -> Option<bool> {
                 && (!sets_size || place.memory_bytes == loaded.memory_bytes)
         }
         RequestV2::Release(it) => replicas(&it.collection)? == 0,
-        RequestV2::DrainQueryNode(request) => records(state, "query-nodes/")
-            .any(|it: v2::QueryNode| it.participant == request.participant && it.draining != request.undo),
+        RequestV2::DrainQueryNode(request) => records(state, "query-nodes/").any(|it: v2::QueryNode| {
+            // A drain of a node that has stopped ends its restart grace period.
+            let is_done =
+                if it.gone { !request.undo && it.away_until_ms == 0 } else { it.draining != request.undo };
+            it.participant == request.participant && is_done
+        }),
         _ => return None,
     })
 }

@@ -73,7 +73,7 @@ pub(super) const FEATURES: &[Feature] = &[
     workload("timestamps",        [ 80, 200], segments::timestamps).with(&["failovers"]),
     workload("rows",              [ 80, 250], segments::rows).has(CATALOG),
     workload("participants",      [ 90, 200], segments::participants).clients(8).has(CATALOG).with(&["sync-times"]),
-    workload("vector-store",      [ 40,  90], segments::vector_store).clients(11).owns(CATALOG).avoids(LEVELS | RECOVERY),
+    workload("vector-store",      [ 46,  90], segments::vector_store).clients(11).owns(CATALOG).avoids(LEVELS | RECOVERY),
     workload("audited-store",     [ 12,   0], segments::audited_store).clients(11).owns(CATALOG).avoids(LEVELS | RECOVERY),
 
     jobs("submitted-jobs",        [200, 600], submitted_jobs::submitted_jobs).with(&["agent-faults", "executor-link-faults"]),

@@ -6,6 +6,7 @@ use super::{
     usage::serves,
 };
 use crate::{
+    level::RECONCILER_LEVEL,
     limits::{HEARTBEAT_COPIES, PAGE_ITEMS, ROUTED_OPEN_SEGMENTS, piece},
     refuse::{exhausted, invalid, precondition},
     state::page::Page,
@@ -107,7 +108,12 @@ impl Tables {
     }
 
     /// Puts what a query node has to load and to release into the answer to its heartbeat.
-    pub(crate) fn query_node_duties(&self, node: ParticipantId, answer: &mut v2::ParticipantHeartbeatReply) {
+    pub(crate) fn query_node_duties(
+        &self,
+        node: ParticipantId,
+        level: u32,
+        answer: &mut v2::ParticipantHeartbeatReply,
+    ) {
         let copies = |state| {
             let places = self
                 .places
@@ -127,6 +133,14 @@ impl Tables {
 
         let usage = self.places.usage(node);
         answer.more_loads = usage.queued > 0 || self.places.has_departures();
+        // Another node may just have reported a larger size. The reconciler then decides first which replicas this one keeps.
+        if level >= RECONCILER_LEVEL
+            && self.places.node(node).is_some_and(|it| usage.kept_bytes > it.memory_bytes)
+        {
+            answer.more_loads |= !loads.is_empty();
+            loads.clear();
+        }
+
         for (place, copy) in loads {
             let listed = self.catalog.segments.get(&SegmentId(place.segment));
             answer.load.push(message!(v2::CopyAssignment {

@@ -17,7 +17,7 @@
 //!    reported, each election timeout yields a [`TraceEvent::NoVote`] that says so.
 //! 3. Call [`Raft::start_read_round`] and [`Raft::replicate`], and take all writes and all effects.
 //!
-//! `examples/counter.rs` is a complete driver for a replicated counter.
+//! `examples/replicated_counter.rs` is a complete driver for a replicated counter.
 
 mod accounting;
 pub mod agreement;

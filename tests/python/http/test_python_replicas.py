@@ -230,7 +230,12 @@ def test_doctor_finds_replicas_in_one_failure_domain(fleet):
     wait_until("another finding", lambda: "another `zone`" in advice() and "3 of the segments" in advice())
 
     fleet.node("b1", labels={"host": "b1", "zone": "b"})
-    wait_until("the spread", lambda: not fleet.client.call("v2/partitions/describe", collection="rows")["statistics"]["colocated"])
+    wait_until(
+        "the spread",
+        lambda: (
+            not fleet.client.call("v2/collections/describe-partition", collection="rows")["statistics"]["colocated"]
+        ),
+    )
     assert advice() == ""
 
 
@@ -244,7 +249,9 @@ def test_a_file_that_no_node_can_load_is_one_finding(fleet):
     wait_until("a finding", lambda: "2 query nodes have the same" in fleet.findings().get("query-node-failing", ""))
 
 
-@pytest.mark.parametrize("change", ["query-node drain one", "query-node drain node", "collection load rows --required pool=gpu"])
+@pytest.mark.parametrize(
+    "change", ["query-node drain one", "query-node drain node", "collection load rows --required pool=gpu"]
+)
 def test_wait_and_doctor_notice_replicas_that_cannot_move(fleet, change):
     segments = fleet.register()
     fleet.serves(fleet.node("node", identity="one"), segments)

@@ -1,6 +1,6 @@
 //! A replicated counter on three Raft nodes, with a disk and a network in memory. Its leader crashes and returns.
 //!
-//! Run it with `cargo run -p quorate-raft --example counter`.
+//! Run it with `cargo run -p quorate-raft --example replicated_counter`.
 
 use quorate_raft::{
     Bytes, Effect, Entry, FlowControl, HardState, Index, LogPosition, Membership, Message, NodeId, Raft,

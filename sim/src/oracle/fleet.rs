@@ -23,6 +23,8 @@ pub struct Fleet {
     names: BTreeMap<ExecutorId, String>,
     /// The names under which each directory id was registered.
     directories: BTreeMap<u64, BTreeSet<String>>,
+    /// The names of the registrations that have got a new directory id as copies.
+    copies: BTreeSet<String>,
     /// The drain state by name. An executor that is not in it takes tasks.
     wanted: BTreeMap<String, ExecutorDrain>,
     /// When each executor was last set aside, in cluster time, and how many times in a row.
@@ -50,6 +52,9 @@ impl Fleet {
                 && let Some(executor) = state.executor(*executor).filter(|it| it.directory != 0)
             {
                 self.directories.entry(executor.directory).or_default().insert(executor.name.clone());
+                if state.executor_identity(ExecutorId(executor.id)).is_some_and(|it| it.copy_of != 0) {
+                    self.copies.insert(executor.name.clone());
+                }
             }
         }
         if state.feature_level() >= V2_LEVEL {
@@ -98,9 +103,11 @@ impl Fleet {
         }
     }
 
-    /// Whether the masters may have taken a machine for another, because the two have shared a directory id.
+    /// Whether the masters may have taken a machine for another, because the two have shared a directory id, or for
+    /// two, because a delayed registration of its earlier process looks like that of a copy.
     fn is_clone(&self, name: &str) -> bool {
-        self.directories.values().any(|names| names.len() > 1 && names.contains(name))
+        self.copies.contains(name)
+            || self.directories.values().any(|names| names.len() > 1 && names.contains(name))
     }
 
     /// Checks that a machine which has lost its lease is registered, drained or listed as lost, and that none is both back and lost.

@@ -33,6 +33,11 @@ use quorate_proto::{
     v2::{self, request::Body as AskV2},
 };
 
+/// A reader's timeout may be shorter than an fsync, so that its last write could never succeed. From so long after the faults,
+/// every client waits at least [`PATIENT_TIMEOUT_MS`].
+const PATIENT_AFTER_MS: u64 = 30_000;
+const PATIENT_TIMEOUT_MS: u64 = 1_000;
+
 impl World {
     pub(super) fn client_next(&mut self, place: u8) {
         let now_ms = self.time / MILLISECOND;
@@ -110,7 +115,9 @@ impl World {
         let bytes = wire::encode(&*busy.request, client.v2_request.as_ref());
         let text = watched
             .then(|| client.v2_request.as_ref().map_or_else(|| brief(&busy.request), describe::v2_request));
-        let limit = self.time + client.plan.timeout_ms * MILLISECOND;
+        let is_patient = self.time > (self.plan.duration_ms + PATIENT_AFTER_MS) * MILLISECOND;
+        let timeout_ms = client.plan.timeout_ms.max(if is_patient { PATIENT_TIMEOUT_MS } else { 0 });
+        let limit = self.time + timeout_ms * MILLISECOND;
         self.mark(40, place, attempt, &bytes);
         self.line(Endpoint::Client(place), "ask", || format!("-> {} {}", to + 1, text.unwrap_or_default()));
         let origin = Origin::Client { client: place, attempt };

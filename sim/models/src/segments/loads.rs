@@ -106,7 +106,10 @@ impl Loads {
         };
         let wanted =
             |place: &v2::Place| place.copies.iter().filter(|it| stays(it)).count() + count(place, Away);
-        let has_too_many = wanted(after) > after.replicas as usize && wanted(after) > wanted(before);
+        // An overdue load may finish, or the node of a leaving replica may stop. Neither begins a load.
+        let has_new = after.copies.iter().any(|new| before.copies.iter().all(|old| old.node != new.node));
+        let has_too_many =
+            has_new && wanted(after) > after.replicas as usize && wanted(after) > wanted(before);
         judge.check(Promise::ReplicaKept, !has_too_many || wanted(after) == count(after, Away) + 1, || {
             format!("segment {id} gets another replica, although it has enough with those that are away")
         });

@@ -100,7 +100,7 @@ fn failed_loads(findings: &mut Findings, nodes: &[v2::QueryNodeStatus]) {
             ),
             _ => (
                 format!("{} query nodes have the same", nodes.len()),
-                "check the storage and the segment's file; restore a lost file, or run `quorate segment delete`",
+                "check their logs, the storage and the file that the failure names; if loads are only slow, raise `--load-timeout`",
             ),
         };
         findings.warning("query-node-failing", format!("{who} trouble loading: {failure}"), next);

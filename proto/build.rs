@@ -8,7 +8,7 @@ use over_bytes::OverBytes;
 use protox::prost_reflect::DescriptorPool;
 use std::{env, error::Error, fs, io::Write as _, path::PathBuf};
 
-const FILES: [&str; 57] = [
+const FILES: [&str; 60] = [
     "proto/etcd/mvcc.proto",
     "proto/etcd/kv.proto",
     "proto/etcd/watch.proto",
@@ -62,6 +62,9 @@ const FILES: [&str; 57] = [
     "proto/quorate/v2/collections.proto",
     "proto/quorate/v2/volumes.proto",
     "proto/quorate/v2/executors.proto",
+    "proto/quorate/v2/application.proto",
+    "proto/quorate/v2/enrollment.proto",
+    "proto/quorate/v2/overview.proto",
     "proto/quorate/v2/calls.proto",
     "proto/quorate/v2/histories.proto",
     "proto/quorate/v2/peer.proto",
@@ -72,7 +75,7 @@ const FILES: [&str; 57] = [
 const GROWING: &str = ".quorate.v2";
 
 /// Large and often absent: inline they would make every request and reply larger.
-const BOXED: [&str; 11] = [
+const BOXED: [&str; 12] = [
     ".quorate.v1.SourceConfig.upstream.mysql_tls",
     ".quorate.v1.JobSpecification.options",
     ".quorate.v1.Job.progress",
@@ -81,6 +84,7 @@ const BOXED: [&str; 11] = [
     ".quorate.v1.WorkerAssignment.source",
     ".quorate.v1.WorkerAssignment.bound",
     ".quorate.v2.ReplyTail.catalog",
+    ".quorate.v2.ReplyTail.application",
     ".quorate.v2.HeartbeatRequest.report",
     ".quorate.v2.JobDefinition.readiness",
     ".quorate.v2.Envelope.body.history",

@@ -27,7 +27,7 @@ jobs:
           - seeds
           - properties
           - extended
-          - kubernetes mariadb runbooks dashboard traces containers
+          - kubernetes mariadb runbooks install dashboard traces containers
           - interfaces api replay
     steps:
       - uses: actions/checkout@v4

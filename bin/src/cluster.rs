@@ -4,7 +4,7 @@ use crate::{
     config::{agent::AgentSettings, server::ServerSettings, tls::TlsSettings},
     connect::client_with,
     failure::Failure,
-    known_masters, service_manager,
+    known_masters, maintenance, service_manager,
 };
 use futures::future::BoxFuture;
 use quorate_core::{agent::AgentConfig, key_error::KeyError};
@@ -126,6 +126,9 @@ impl From<LockError> for Failure {
     }
 }
 
+/// The user's state machine, if this program was built with one.
+pub(crate) static APPLICATION: std::sync::OnceLock<quorate_application::Hosted> = std::sync::OnceLock::new();
+
 /// Starts a master.
 ///
 /// # Errors
@@ -144,6 +147,14 @@ pub(crate) async fn start_master(
         scrub: settings.scrub,
         tape: settings.tape.clone().map(|file| TapeOptions { file, limit: settings.tape_limit }),
     };
+
+    options.application = APPLICATION.get().cloned();
+    if options.application.is_some() && config.tape.is_some() {
+        return Err(Failure::usage(
+            "record_tape is set, but a master with an application cannot record a tape",
+        )
+        .with_next("remove the setting"));
+    }
 
     options.probes_listen.clone_from(&settings.listen_probes);
     options.value_memory = settings.tape.is_none().then_some(ValueMemory(settings.value_memory));
@@ -239,12 +250,14 @@ pub(crate) async fn run_executor(
     settings: &AgentSettings,
     stop: BoxFuture<'static, ()>,
 ) -> Result<(), Failure> {
+    if let Some(directory) = &settings.credentials {
+        maintenance::renew_if_expired(directory, &settings.endpoints).await?;
+    }
+
     let (tls, credentials) = settings.tls.as_ref().map(TlsSettings::of_executor).transpose()?.unzip();
-    let client = Client::with_credentials(
-        &settings.endpoints,
-        ClientOptions::default(),
-        credentials.unwrap_or_default(),
-    )?;
+    let credentials = credentials.unwrap_or_default();
+    let client =
+        Client::with_credentials(&settings.endpoints, ClientOptions::default(), credentials.clone())?;
 
     known_masters::recall(&client, &settings.data_dir);
     let all_masters =
@@ -277,6 +290,7 @@ pub(crate) async fn run_executor(
     tokio::select! {
         ended = quorate_net::agent::run_agent_on(config, settings.host.clone(), tls, masters, stop) => Ok(ended?),
         never = client.follow_members() => match never {},
+        never = maintenance::keep_renewing(settings.credentials.as_ref(), &client, credentials.tls.as_ref()) => match never {},
         never = known_masters::keep(&client, &settings.data_dir) => match never {},
     }
 }

@@ -58,27 +58,34 @@ pub(crate) struct Failure {
     pub(crate) message: String,
     /// What to do next.
     pub(crate) next: Option<String>,
+    /// The JSON with which a user's application has rejected the request.
+    pub(crate) rejection: Option<String>,
 }
 
 impl Failure {
     /// An error of the kind [`Kind::Refused`].
     pub(crate) fn refused(message: impl Into<String>) -> Self {
-        Self { kind: Kind::Refused, message: message.into(), next: None }
+        Self { kind: Kind::Refused, message: message.into(), next: None, rejection: None }
     }
 
     /// An error of the kind [`Kind::Usage`].
     pub(crate) fn usage(message: impl Into<String>) -> Self {
-        Self { kind: Kind::Usage, message: message.into(), next: None }
+        Self { kind: Kind::Usage, message: message.into(), next: None, rejection: None }
     }
 
     /// An error of the kind [`Kind::Unreachable`].
     pub(crate) fn unreachable(message: impl Into<String>) -> Self {
-        Self { kind: Kind::Unreachable, message: message.into(), next: None }
+        Self { kind: Kind::Unreachable, message: message.into(), next: None, rejection: None }
     }
 
     /// The error when stdout was closed.
     pub(crate) fn reader_gone() -> Self {
-        Self { kind: Kind::ReaderGone, message: "nobody reads stdout any more".to_owned(), next: None }
+        Self {
+            kind: Kind::ReaderGone,
+            message: "nobody reads stdout any more".to_owned(),
+            next: None,
+            rejection: None,
+        }
     }
 
     /// The error when a user's program has failed. If it `passes_code`, this process ends as a shell would report that end.
@@ -92,7 +99,7 @@ impl Failure {
             Some(code) if passes_code => Kind::Child(code),
             _ => Kind::Refused,
         };
-        Self { kind, message: format!("{program} has ended with {status}"), next: None }
+        Self { kind, message: format!("{program} has ended with {status}"), next: None, rejection: None }
     }
 
     /// Adds the next step.

@@ -13,11 +13,13 @@ use std::sync::Arc;
 use table::Sender;
 
 mod alarms;
+mod application;
 mod catalog;
 pub mod configuration;
 mod container;
 mod definition;
 mod engine;
+mod enrollment;
 mod executors;
 mod extension;
 mod field;

@@ -54,6 +54,7 @@ pub enum DirectoryStatus {
 
 /// The former name of [`DirectoryStatus`].
 pub use DirectoryStatus as Standing;
+pub(crate) use waits::WAITS_FOR_FOUNDERS;
 
 /// What is to be done after a handshake message.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -567,7 +568,10 @@ impl Identity {
                     "node {from} is of a cluster whose members have changed: start this node so that it joins"
                 ))
             }
-            Some(_) | None => self.deny(format!("node {from} is of a cluster with other members")),
+            Some(_) | None => self.deny(format!(
+                "node {from} is of a cluster with other members, or is waiting for a new directory of this node: \
+                 after `quorate member add` or `member replace`, start this master with the `join` setting"
+            )),
         }
     }
 

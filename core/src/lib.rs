@@ -99,6 +99,7 @@
 //! [`agent`] is the executor's side, [`ticker`] and [`routes`] that of a vector database's processes.
 //! [`tape`] records the inputs of a node, and replays them. [`watch`] turns the history of keys into the
 //! events of etcd's watches. [`election`] stands alone: leadership for other programs, on any etcd.
+//! [`Node::start_hosting`] also runs a user's own state machine, which is written against `quorate-application`.
 //!
 //! [`raft`] and [`election`] are crates of their own, and the modules that they share with this one are in `quorate-base`. So each
 //! can be built and tested without the rest.
@@ -109,6 +110,8 @@ pub mod calendar;
 pub mod codec;
 pub mod command;
 pub mod contract;
+#[doc(hidden)]
+pub mod doctor;
 pub mod identity;
 pub mod lead;
 pub mod node;
@@ -123,6 +126,10 @@ pub mod tape;
 pub mod throttle;
 pub mod watch;
 
+#[doc(hidden)]
+pub use quorate_base::host;
+#[doc(inline)]
+pub use quorate_base::host::Hosted;
 #[doc(inline)]
 pub use quorate_base::{
     config, entry, fingerprint, key_error, level, limits, mark, point, random, routes, ticker, trace, types,

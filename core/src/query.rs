@@ -11,6 +11,7 @@ macro_rules! queries {
         /// A read, a heartbeat or a renewal. It borrows from the request, which may still be forwarded.
         #[derive(Clone, Copy)]
         #[allow(dead_code, reason = "some requests have no fields to read")]
+        #[allow(clippy::enum_variant_names, reason = "the variants have the names of the requests")]
         pub(crate) enum Query<'a> {
             $($v1(&'a $v1_request),)*
             $($v2(&'a $v2_request),)*
@@ -100,6 +101,8 @@ queries! {
         ListQueryNodes(v2::ListQueryNodesRequest),
         GetRoutes(v2::GetRoutesRequest),
         ListGarbage(v2::ListGarbageRequest),
+        QueryApplication(v2::QueryApplicationRequest),
+        ApplicationStatus(v2::ApplicationStatusRequest),
     }
 }
 

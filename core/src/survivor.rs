@@ -84,6 +84,18 @@ impl RecoverySource {
         (cluster, node, storage): (ClusterId, NodeId, StorageId),
         recovered: Recovered,
     ) -> Result<Self, (Index, CodecError)> {
+        Self::hosting(None, (cluster, node, storage), recovered)
+    }
+
+    /// Like [`of`](Self::of), for a log that may have the entries of a user's application.
+    ///
+    /// # Errors
+    /// An entry that cannot be read, or that needs another application, with its index.
+    pub fn hosting(
+        application: Option<quorate_base::host::Hosted>,
+        (cluster, node, storage): (ClusterId, NodeId, StorageId),
+        recovered: Recovered,
+    ) -> Result<Self, (Index, CodecError)> {
         let Recovered { hard_state, start, entries, snapshot, .. } = recovered;
         let last = entries.last().map_or(start, |entry| entry.position());
 
@@ -97,6 +109,7 @@ impl RecoverySource {
 
         let at = snapshot.as_ref().map(|snapshot| snapshot.at);
         let mut state = snapshot.map(|snapshot| snapshot.state).unwrap_or_default();
+        state.host(application);
         if follows {
             state.replay(entries.iter())?;
         }

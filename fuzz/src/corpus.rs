@@ -494,6 +494,7 @@ fn v2_messages() -> Vec<Seed> {
 /// Choices of the `cluster` target, by name.
 pub(crate) mod choice {
     pub(crate) const WITH_TWO_EXECUTORS: u8 = 2;
+    pub(crate) const HOSTING: u8 = 16;
     pub(crate) const ASK_ANY: [u8; 2] = [42, 0];
     pub(crate) const WALL_CLOCK: [u8; 2] = [36, 100];
     pub(crate) const START_REPLACED: [u8; 2] = [49, 1];

@@ -2,7 +2,7 @@
 
 use crate::{
     choices::Choices,
-    requests::{self, AnyRequest, Variant},
+    requests::{self, AnyRequest, Variant, application},
 };
 use pb::{client_reply::Body as Reply, client_request::Body as Request};
 use quorate_core::{
@@ -30,7 +30,7 @@ type Propose = fn(&State, ClusterTime, &mut Variant) -> Option<LogCommand>;
 
 /// The commands of masters, by the names that seeds use.
 #[rustfmt::skip]
-pub(crate) const OF_MASTERS: [(&str, Propose); 18] = [
+pub(crate) const OF_MASTERS: [(&str, Propose); 20] = [
     ("place", |_, _, _| Some(LogCommand::Place)),
     ("report", |state, _, it| report(state, it)),
     ("refuse-attempt", |state, _, it| {
@@ -53,6 +53,8 @@ pub(crate) const OF_MASTERS: [(&str, Propose); 18] = [
     ("tend-catalog", |_, _, _| Some(LogCommand::TendCatalog)),
     ("place-segments", |_, _, _| Some(LogCommand::PlaceSegments)),
     ("renew-early", |state, _, it| Some(LogCommand::RenewKeyLeases { ids: state.key_leases().map(|lease| lease.id).collect(), early: it.among([true, false]) })),
+    ("start-application", |_, _, _| Some(LogCommand::SetApplication { name: application::hosted().name().to_owned(), version: 1 })),
+    ("fire-timers", |state, time, _| state.due_application_timers(time, time.0, ClusterTime(0))),
 ];
 
 /// What the first byte of a step chooses. All other values ask for a request.
@@ -120,7 +122,11 @@ impl Machine {
                 ..Default::default()
             };
 
-            let mut machine = Machine { time: ClusterTime(1_000), ..Machine::default() };
+            let mut machine = Machine {
+                state: application::hosting_state(),
+                time: ClusterTime(1_000),
+                ..Machine::default()
+            };
             machine.propose(LogCommand::FoundMembers { members: (1..=3).map(member).collect() }, None);
             machine.propose(LogCommand::SetLevel { level: SHIPPED_LEVEL }, None);
             machine.ask(pb::OpenSessionRequest::default().into(), None);
@@ -191,6 +197,11 @@ impl Machine {
 
         if let Some((_, mut command)) = command {
             self.add_report(&mut command);
+            if let LogCommand::CallApplication { request, .. } = &command
+                && let Err(refusal) = self.state.try_application_call(request, "", self.time, self.time.0)
+            {
+                command = LogCommand::RefuseApplicationCall { refusal };
+            }
             self.propose(command, caller);
             return;
         }
@@ -281,8 +292,9 @@ impl Machine {
     }
 }
 
-/// Whether a command has done what it is for. One of them is for refusing.
+/// Whether a command has done what it is for. Two of them are for refusing.
 pub(crate) fn is_applied(command: &LogCommand, reply: &pb::ClientReply) -> bool {
-    let is_for_refusing = matches!(command, LogCommand::RefuseChange { .. });
+    let is_for_refusing =
+        matches!(command, LogCommand::RefuseChange { .. } | LogCommand::RefuseApplicationCall { .. });
     is_for_refusing || !matches!(reply.body, Some(Reply::Refusal(_)))
 }

@@ -47,6 +47,8 @@ mod released;
 mod released_paths;
 
 pub use released_paths::*;
+#[doc(hidden)]
+pub use shared::issuing;
 pub use shared::progress;
 pub use test_cluster::{TestCluster, TestClusterBuilder};
 #[doc(hidden)]

@@ -2,6 +2,8 @@
 #![cfg(not(madsim))]
 #![allow(missing_docs, clippy::unwrap_used)]
 
+#[path = "cluster/application.rs"]
+mod application;
 #[path = "cluster/test_cluster.rs"]
 mod test_cluster;
 #[path = "cluster/vector_store.rs"]

@@ -2,6 +2,10 @@
 #![cfg(madsim)]
 #![allow(missing_docs, clippy::unwrap_used)]
 
+#[path = "cluster/application.rs"]
+mod application;
+#[path = "simulated/doctor.rs"]
+mod doctor;
 #[path = "cluster/test_cluster.rs"]
 mod test_cluster;
 

@@ -22,9 +22,11 @@
 //! | `stack` | The stack level, built only with `--cfg madsim`. |
 //! | `runner` | Runs plans at either level, searches many seeds, and shrinks failures. |
 //! | `reports` | Reproductions, timelines and the history of results. |
+//! | [`application`] | The simulation, fuzzing and unit tests of a user's own state machine. |
 //! | [`cli`] | The commands of `cargo sim`. |
 //! | `released` | Adapters for released types, and public paths such as `quorate_sim::run`. |
 
+pub mod application;
 pub mod bugs;
 pub mod cli;
 mod common;

@@ -113,7 +113,7 @@ fn the_programs_of_the_runtime_use_only_storage_and_what_they_share() {
 }
 
 /// The folders of `sim/src`, the lowest first. `released` is last, so that no folder uses its re-exports.
-const SIMULATOR_LAYERS: [&str; 14] = [
+const SIMULATOR_LAYERS: [&str; 15] = [
     "common",
     "metrics",
     "plan",
@@ -126,6 +126,7 @@ const SIMULATOR_LAYERS: [&str; 14] = [
     "stack",
     "runner",
     "reports",
+    "application",
     "cli",
     "released",
 ];

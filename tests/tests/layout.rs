@@ -13,8 +13,14 @@ const LINES: usize = 600;
 /// The folders with Quorate's own sources.
 const FOLDERS: [&str; 7] = ["core", "proto", "net", "sim", "bin", "tests", "fuzz"];
 /// The sources of the core, and of the crates below it. `core/clippy.toml` holds for all of them.
-const PURE_SOURCES: [&str; 5] =
-    ["core/base/src", "core/raft/src", "core/election/src", "core/migration/src", "core/src"];
+const PURE_SOURCES: [&str; 6] = [
+    "core/application/src",
+    "core/base/src",
+    "core/raft/src",
+    "core/election/src",
+    "core/migration/src",
+    "core/src",
+];
 
 /// The names of all crates that a package depends on in a normal build.
 fn crates(package: &str) -> BTreeSet<String> {
@@ -75,12 +81,14 @@ fn crates_depend_only_on_lower_ones() {
     let core = [&base[..], &["quorate-raft", "quorate-election-core", "quorate-core"]].concat();
     let net = [
         &core[..],
+        &["quorate-application"],
         &["quorate-client", "quorate-election", "quorate-etcd-files", "quorate-migration", "quorate-net"],
     ]
     .concat();
 
     let allowed = [
         ("quorate-proto", &[][..]),
+        ("quorate-application", &base),
         ("quorate-base", &base),
         ("quorate-raft", &base),
         ("quorate-election-core", &base),
@@ -94,17 +102,34 @@ fn crates_depend_only_on_lower_ones() {
         ("quorate-models", &core),
         (
             "quorate-sim",
-            &[&core[..], &["quorate-client", "quorate-models", "quorate-net", "quorate-scenario"]].concat(),
+            &[
+                &core[..],
+                &[
+                    "quorate-application",
+                    "quorate-client",
+                    "quorate-models",
+                    "quorate-net",
+                    "quorate-scenario",
+                ],
+            ]
+            .concat(),
         ),
         ("quorate-migration-sim", &["quorate-proto", "quorate-base", "quorate-migration"]),
+        ("quorate-maintenance", &net),
         ("quorate-worker", &net),
-        ("quorate", &[&net[..], &["quorate-worker", "quorate-scenario"]].concat()),
+        ("quorate", &[&net[..], &["quorate-maintenance", "quorate-worker", "quorate-scenario"]].concat()),
     ];
     for (package, allowed) in allowed {
         let ours = crates(package).into_iter().filter(|name| name.starts_with("quorate") && name != package);
         let wrong: Vec<String> = ours.filter(|name| !allowed.contains(&name.as_str())).collect();
         assert!(wrong.is_empty(), "{package} must not depend on {wrong:?}");
     }
+}
+
+/// `serde_json` gives numbers further comparisons, with which a released program stops compiling where a type is inferred.
+#[test]
+fn the_core_links_no_json_library() {
+    assert!(!crates("quorate-core").contains("serde_json"));
 }
 
 #[test]
@@ -120,7 +145,8 @@ fn callers_build_neither_the_core_nor_a_server() {
 }
 
 /// The modules of `quorate-base`. Each may use only those before it.
-const BASE_MODULES: [&str; 14] = [
+const BASE_MODULES: [&str; 15] = [
+    "host",
     "types",
     "lease",
     "limits",
@@ -138,9 +164,9 @@ const BASE_MODULES: [&str; 14] = [
 ];
 
 /// The modules of the core. Each may use only those before it, and the crates below the core.
-const MODULES: [&str; 19] = [
+const MODULES: [&str; 20] = [
     "refuse", "backoff", "calendar", "offer", "query", "command", "selector", "codec", "state", "watch",
-    "identity", "lead", "agent", "throttle", "contract", "survivor", "node", "tape", "released",
+    "identity", "doctor", "lead", "agent", "throttle", "contract", "survivor", "node", "tape", "released",
 ];
 
 #[test]

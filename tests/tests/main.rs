@@ -29,6 +29,7 @@ mod released_0_3_0;
 #[allow(warnings, clippy::all, clippy::restriction, reason = "it is never edited, whatever later lints say")]
 #[path = "../released/program_0_4_0.rs"]
 mod released_0_4_0;
+mod snippets;
 mod storage;
 mod tapes;
 mod ticks;

@@ -84,7 +84,7 @@ impl AgentArgs {
         let mut settings = AgentSettings::resolve(&layer, ENDPOINT_DEFAULT)?;
 
         if self.check {
-            config::reachable::check_directory(&settings.data_dir)?;
+            config::reachable::check_executor(&layer, &settings)?;
             settings.tls.as_ref().map(TlsSettings::of_executor).transpose()?;
             if let Some(engine) = settings.host.containers {
                 let refused = |why| Failure::refused(format!("containers: {why}"));

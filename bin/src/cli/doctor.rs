@@ -39,6 +39,9 @@ pub(super) struct DoctorArgs {
     /// Report a problem if the last backup is older than this [default: 192h (8 days)]
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     backup_within: Option<Duration>,
+    /// Do not report findings of these kinds, such as authentication-off. `-o json` shows the kind of each finding
+    #[arg(long, value_name = "KIND", value_delimiter = ',')]
+    ignore: Vec<String>,
 }
 
 impl DoctorArgs {
@@ -51,6 +54,7 @@ impl DoctorArgs {
         let mut examination = cluster.examine(request).await?;
         let from_here = join_all(examination.masters.iter().map(|member| reach(&cluster, member))).await;
         examination.findings.extend(from_here.into_iter().flatten());
+        examination.findings.retain(|it| !self.ignore.contains(&it.kind));
 
         let found = examination.findings.len();
         if self.quiet && found == 0 && examination.unchecked.is_empty() {
@@ -82,6 +86,7 @@ async fn reach(cluster: &Client, pb::Member { id, client_address, .. }: &pb::Mem
     let mut finding = v2::Finding::default();
     finding.set_severity(Severity::Warning);
     finding.kind = "client-address".into();
+    finding.subject = format!("masters/{id}");
     finding.cause =
         format!("master {id} runs, and cannot be used from this machine at {client_address}: {why}");
     finding.next = format!(
@@ -98,7 +103,9 @@ fn to_json(examination: &v2::Examination) -> Value {
     let findings = examination
         .findings
         .iter()
-        .map(|it| json!({ "kind": it.kind, "severity": severity(it), "cause": it.cause, "next": it.next }));
+        .map(|it| json!({
+            "kind": it.kind, "severity": severity(it), "subject": it.subject, "cause": it.cause, "next": it.next,
+        }));
     json!({ "findings": findings.collect::<Value>(), "unchecked": examination.unchecked, "spare_voters": examination.spare_voters })
 }
 

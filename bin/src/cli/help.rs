@@ -10,11 +10,11 @@ use std::fmt::Write as _;
 pub(super) const HEADINGS: [(&str, &[&str]); 10] = [
     ("Everyday commands", &["status", "doctor", "job", "kv", "executor"]),
     ("Demos and testing", &["demo", "dev", "simulate", "bench"]),
-    ("Servers", &["server", "agent", "etcd"]),
+    ("Servers", &["init", "join", "server", "agent", "etcd"]),
     ("Job administration", &["project", "job-type", "volume"]),
-    ("Coordination", &["lock", "lease", "elect", "election", "config"]),
+    ("Coordination", &["lock", "lease", "elect", "election", "config", "application"]),
     ("Cluster operations", &["member", "snapshot", "level", "alarm", "import", "recover", "wal"]),
-    ("Security", &["certs", "user", "role", "auth", "limit"]),
+    ("Security", &["token", "node", "ca", "certs", "user", "role", "auth", "limit"]),
     (
         "Vector database",
         &[

@@ -125,15 +125,16 @@ pub(super) async fn report_progress(
 
 /// Whether replicas remain to be loaded, and the progress in words.
 fn progress(description: &v2::Description) -> (bool, String) {
-    let v2::Statistics { served, flushed, under_replicated, lacking, .. } =
+    let v2::Statistics { served, flushed, under_replicated, lacking, moving, .. } =
         description.statistics.unwrap_or_default();
     let detail = match (under_replicated, lacking) {
-        (0, 0) => String::new(),
+        (0, 0) if moving == 0 => String::new(),
+        (0, 0) => format!("; {moving} are moving to other query nodes"),
         (0, _) => format!("; {lacking} have no eligible query node to move to"),
         _ => format!("; {under_replicated} have fewer than {} loaded replicas", description.replicas),
     };
 
-    let is_loading = served < flushed || under_replicated + lacking > 0 || description.is_changing;
+    let is_loading = served < flushed || under_replicated + lacking + moving > 0 || description.is_changing;
     (is_loading, format!("query nodes serve {served} of its {flushed} flushed segments{detail}"))
 }
 

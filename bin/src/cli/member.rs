@@ -190,8 +190,14 @@ impl MemberCommand {
         let cluster = shared.cluster()?;
         let endpoints = cluster.endpoints().join(",");
         let has_tls = shared.has_tls()?;
-        let next: Vec<String> =
-            changes.iter().filter_map(|change| next(change, &endpoints, has_tls)).collect();
+        let has_own_ca = shared.credentials_directory()?.is_some();
+        let next = |change: &Change| match change {
+            Change::Add(_) | Change::Replace(_) if has_own_ca => {
+                Some("see \"Replace a master\" in docs/operations/joining.md".to_owned())
+            }
+            _ => next(change, &endpoints, has_tls),
+        };
+        let next: Vec<String> = changes.iter().filter_map(next).collect();
 
         let change = |change| pb::MemberChange { change: Some(change) };
         let made = cluster.change_members(changes.into_iter().map(change).collect()).await?;

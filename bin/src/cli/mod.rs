@@ -2,8 +2,10 @@
 
 mod agent;
 mod alarm;
+mod application;
 mod arguments;
 mod bench;
+mod ca;
 mod certs;
 mod channel;
 mod collection;
@@ -35,6 +37,7 @@ mod lock;
 mod manual;
 mod member;
 pub(crate) mod migration;
+mod node;
 mod outage;
 mod pages;
 mod participant;
@@ -47,6 +50,7 @@ mod reference;
 mod role;
 mod segment;
 mod server;
+mod setup;
 mod simulate;
 mod snapshot;
 mod snapshot_file;
@@ -55,6 +59,7 @@ mod status;
 mod synonyms;
 mod temporary;
 mod tenant;
+mod token;
 mod tso;
 mod user;
 mod volume;
@@ -62,7 +67,10 @@ mod wal;
 
 use crate::{
     cluster::{self, Client},
-    config::values::{parse_duration, parse_endpoints},
+    config::{
+        layer::Layer,
+        values::{parse_duration, parse_endpoints},
+    },
     connect::client_with,
     dev,
     failure::Failure,
@@ -75,6 +83,7 @@ use futures::{
     FutureExt as _,
     future::{LocalBoxFuture, join_all},
 };
+use quorate_maintenance::credentials::CredentialsDirectory;
 use std::{
     env::VarError,
     future::Future,
@@ -146,17 +155,38 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    /// The endpoints of the flag, the environment variable, or the default.
+    /// The endpoints of the flag, the environment variable, the credentials directory, or the default.
     fn endpoints(&self) -> Result<Vec<String>, Failure> {
         let (text, origin) = match (&self.endpoints, std::env::var("QUORATE_ENDPOINTS")) {
             (Some(text), _) => (text.clone(), "flag --endpoints"),
             (None, Ok(text)) => (text, "environment variable QUORATE_ENDPOINTS"),
-            (None, Err(VarError::NotPresent)) => (ENDPOINT_DEFAULT.to_owned(), "default"),
+            (None, Err(VarError::NotPresent)) => match self.credentials.directory(&[])? {
+                Some(directory) => return Ok(directory.endpoints()?),
+                None => (ENDPOINT_DEFAULT.to_owned(), "default"),
+            },
             (None, Err(VarError::NotUnicode(_))) => {
                 return Err(Failure::usage("environment variable QUORATE_ENDPOINTS: its value is not UTF-8"));
             }
         };
         parse_endpoints(&text).map_err(|why| Failure::usage(format!("{origin}: {why}")))
+    }
+
+    /// The same options, with those of a settings file where neither a flag nor a variable is given.
+    fn over_settings(&self, layer: &Layer) -> Result<Self, Failure> {
+        let endpoints = layer.read("endpoints", None, |text| Ok(Some(parse_endpoints(text)?.join(","))))?;
+        Ok(Self {
+            endpoints: self.endpoints.clone().or(endpoints),
+            credentials: self.credentials.over_settings(layer)?,
+            ..self.clone()
+        })
+    }
+
+    fn credentials(&self) -> Result<quorate_net::Credentials, Failure> {
+        self.loaded.get_or_init(|| self.credentials.load(self.endpoints()?)).clone()
+    }
+
+    fn credentials_directory(&self) -> Result<Option<CredentialsDirectory>, Failure> {
+        self.credentials.directory(&self.endpoints()?)
     }
 
     /// A client that needs no more than etcd's API.
@@ -174,17 +204,13 @@ impl Shared {
 
     /// Like [`cluster`](Self::cluster), for a client that begins with these endpoints.
     fn cluster_at(&self, endpoints: &[String]) -> Result<Client, Failure> {
-        let cluster = client_with(
-            endpoints,
-            self.timeout,
-            self.loaded.get_or_init(|| self.credentials.load()).clone()?,
-        )?;
+        let cluster = client_with(endpoints, self.timeout, self.credentials()?)?;
         self.clients.lock().unwrap_or_else(PoisonError::into_inner).push(cluster.clone());
         Ok(cluster)
     }
 
     fn has_tls(&self) -> Result<bool, Failure> {
-        Ok(self.loaded.get_or_init(|| self.credentials.load()).clone()?.tls.is_some())
+        Ok(self.credentials()?.tls.is_some())
     }
 
     /// Adds advice to a client's failure if one of the endpoints is a peer address.
@@ -214,6 +240,10 @@ enum Command {
     Dev(dev::DevArgs),
     /// Simulate failures and deployments against your own jobs and machines
     Simulate(Box<simulate::SimulateArgs>),
+    /// Create a secure cluster, with this machine as its first master
+    Init(setup::InitArgs),
+    /// Add this machine to a cluster that `quorate init` created
+    Join(setup::JoinArgs),
     /// Run a master
     Server(Box<server::ServerArgs>),
     /// Run a master as a drop-in replacement for etcd
@@ -255,6 +285,9 @@ enum Command {
     /// Read and write the key-value store
     #[command(subcommand)]
     Kv(kv::KvCommand),
+    /// Call your own state machine, if the masters were built with one
+    #[command(subcommand)]
+    Application(application::ApplicationCommand),
     /// Grant, renew and revoke leases, which make keys expire
     #[command(subcommand)]
     Lease(lease::LeaseCommand),
@@ -304,6 +337,15 @@ enum Command {
     /// List, add, remove and replace masters, and transfer leadership
     #[command(subcommand)]
     Member(member::MemberCommand),
+    /// Create, list and revoke the tokens with which machines join
+    #[command(subcommand)]
+    Token(token::TokenCommand),
+    /// List and remove the machines and admins that have joined with a token
+    #[command(subcommand)]
+    Node(node::NodeCommand),
+    /// Inspect and rotate the cluster's own certificate authority (CA)
+    #[command(subcommand)]
+    Ca(ca::CaCommand),
     /// Create a CA and TLS certificates for masters, executors and users
     #[command(subcommand)]
     Certs(certs::CertsCommand),
@@ -350,7 +392,17 @@ enum Command {
 
 /// The whole command line, as it is parsed.
 fn definition() -> clap::Command {
-    synonyms::with_synonyms(Cli::command())
+    let command = synonyms::with_synonyms(Cli::command());
+    let Some(application) = cluster::APPLICATION.get() else { return command };
+
+    let version: &'static str = full_version().leak();
+    command.version(version).about(format!("A Quorate master with the application {}", application.name()))
+}
+
+/// Quorate's version, and that of the user's application, which tells programs apart in a rolling upgrade.
+fn full_version() -> String {
+    let application = cluster::APPLICATION.get().map(|it| format!(", with {it:?}"));
+    format!("{}{}", env!("CARGO_PKG_VERSION"), application.unwrap_or_default())
 }
 
 /// The hidden command that an agent starts for each attempt. Clap does not parse it, because all arguments are for the guard.
@@ -404,9 +456,18 @@ fn dispatch(command: Command, shared: &Shared) -> Result<(), Failure> {
         Command::Server(_) | Command::Agent(_) | Command::Etcd { .. } | Command::Dev(_)
             if shared.credentials != Default::default() =>
         {
-            Err(Failure::usage("--cacert, --cert, --key and --user are for clients")
+            Err(Failure::usage("--credentials, --cacert, --cert, --key and --user are for clients")
                 .with_next("`server` and `agent` take --tls-ca, --tls-cert and --tls-key"))
         }
+        Command::Init(_) | Command::Join(_) if shared.credentials != Default::default() => {
+            Err(Failure::usage("--credentials, --cacert, --cert, --key and --user are for clients")
+                .with_next("`init` and `join` create their own credentials; --dir chooses where"))
+        }
+        Command::Init(args) => block(args.run(shared), true),
+        Command::Join(args) => block(args.run(shared), false),
+        Command::Token(command) => block(shared.closing(command.run(shared)), false),
+        Command::Node(command) => block(shared.closing(command.run(shared)), false),
+        Command::Ca(command) => block(shared.closing(command.run(shared)), false),
         Command::Demo(args) => block(demo::run(args, shared.output), true),
         Command::Dev(args) => block(dev::run(args, shared.output), true),
         Command::Simulate(args) => block(simulate::run(*args, shared), false),
@@ -422,6 +483,7 @@ fn dispatch(command: Command, shared: &Shared) -> Result<(), Failure> {
             block_on(1 + u16::from(command.lasts()), shared.closing(command.run(shared)))
         }
         Command::Kv(command) => block(shared.closing(command.run(shared)), false),
+        Command::Application(command) => block(shared.closing(command.run(shared)), false),
         Command::Lease(command) => block(shared.closing(command.run(shared)), false),
         Command::Elect(args) => block(args.run(shared), false),
         Command::Election(command) => block(shared.closing(command.run(shared)), false),
@@ -462,8 +524,12 @@ fn dispatch(command: Command, shared: &Shared) -> Result<(), Failure> {
 }
 
 fn print_version(format: Format) -> Result<(), Failure> {
-    let version = env!("CARGO_PKG_VERSION");
-    kv::done(format, &serde_json::json!({ "version": version }), &format!("quorate {version}"))
+    let mut json = serde_json::json!({ "version": env!("CARGO_PKG_VERSION") });
+    if let Some(application) = cluster::APPLICATION.get() {
+        json["application"] =
+            serde_json::json!({ "name": application.name(), "version": application.version() });
+    }
+    kv::done(format, &json, &format!("quorate {}", full_version()))
 }
 
 /// Runs a command's future on a runtime of its own, which is multi-threaded if `threads` is set.

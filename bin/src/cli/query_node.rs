@@ -160,7 +160,9 @@ async fn drain(cluster: &Client, wanted: &str, undo: bool, json: bool) -> Result
         id
     } else {
         let list = cluster.call_v2(v2::ListQueryNodesRequest::default()).await?;
-        find(&list.nodes, wanted).or_else(|error| find(&list.away, wanted).or(Err(error)))?.participant
+        let is_named = |node: &v2::QueryNodeStatus| node.identity == wanted || node.name == wanted;
+        let is_away = !list.nodes.iter().any(is_named) && list.away.iter().any(is_named);
+        find(if is_away { &list.away } else { &list.nodes }, wanted)?.participant
     };
 
     cluster.call_v2(message!(v2::DrainQueryNodeRequest { participant: id, undo: undo })).await?;

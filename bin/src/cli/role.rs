@@ -42,6 +42,10 @@ Examples:
 const PROJECTS: &str = "/_frame/projects/";
 /// No record has this prefix. The permission to read it allows `simulate --cluster`.
 const SIMULATIONS: &str = "/_frame/simulations/";
+/// The records of a user's application. Reading them allows its queries, and writing them allows its commands.
+const APPLICATION: &str = "/_frame/application/";
+/// No record has this prefix. The permission to read it allows encrypted backups.
+const BACKUPS: &str = "/_frame/backups/";
 const MODES: [(&str, Type); 3] =
     [("read", Type::Read), ("write", Type::Write), ("readwrite", Type::Readwrite)];
 
@@ -88,7 +92,7 @@ pub(super) enum RoleCommand {
 
 #[derive(Debug, Args)]
 pub(super) struct Things {
-    /// One of keys, jobs, projects, executors, agents (to register as an executor), members, collections, timestamps, configuration, sources, workers (to register as a migration worker) or simulations
+    /// One of keys, jobs, projects, executors, agents (to register as an executor), members, collections, timestamps, configuration, sources, workers (to register as a migration worker), simulations, application or backups
     area: String,
     /// Restricts the permission to part of the area. For keys, jobs and workers, give a name prefix. For projects, give a project name. For agents, give `label:NAME=VALUE` or `project:NAME`, optionally ending with `*`
     prefix: Option<String>,
@@ -101,9 +105,10 @@ impl Things {
             return project_range(self.prefix);
         }
 
-        if self.area.trim().eq_ignore_ascii_case("simulations") {
+        let undivided = [("simulations", SIMULATIONS), ("application", APPLICATION), ("backups", BACKUPS)];
+        if let Some((_, key)) = undivided.into_iter().find(|it| self.area.trim().eq_ignore_ascii_case(it.0)) {
             return match self.prefix {
-                None => Ok((SIMULATIONS.into(), prefix_end(SIMULATIONS.as_bytes()))),
+                None => Ok((key.into(), prefix_end(key.as_bytes()))),
                 Some(prefix) => Err(takes_no_prefix(&prefix)),
             };
         }
@@ -111,7 +116,7 @@ impl Things {
         let areas: Vec<_> = [("keys", None), ("projects", None)]
             .into_iter()
             .chain(Area::ALL.map(|(name, area)| (name, Some(area))))
-            .chain([("simulations", None)])
+            .chain([("simulations", None), ("application", None), ("backups", None)])
             .collect();
         let prefix = match (one_of(&self.area, "area", &areas).map_err(Failure::usage)?, self.prefix) {
             // An empty prefix, as from a shell variable that is not set, must not mean everything.
@@ -181,6 +186,8 @@ fn things(key: &[u8], end: &[u8]) -> String {
             format!("keys from {} up to {}", output::word(key), output::word(end))
         }
         _ if key == SIMULATIONS.as_bytes() => "simulations".to_owned(),
+        _ if key == BACKUPS.as_bytes() => "backups".to_owned(),
+        _ if key == APPLICATION.as_bytes() => "the application".to_owned(),
         _ if rest.is_empty() => format!("all {area}"),
         _ => format!("{area} that begin with {}", output::word(rest)),
     }

@@ -11,18 +11,21 @@ use crate::{
         keys::Flags,
         known::{self, Known},
         layer::{Layer, Origin},
+        packaged,
         pod::Pod,
         reachable,
         server::{ServerRole, ServerSettings, security},
         values::{Members, format_members, parse_members, parse_number},
     },
     failure::Failure,
+    maintenance::{self, MasterDuties},
     output::{self, Format},
     process, service_manager,
 };
 use clap::Args;
 use futures::FutureExt as _;
 use quorate_core::types::NodeId;
+use quorate_maintenance::backups::Destination;
 use serde_json::json;
 use std::path::{Path, PathBuf};
 
@@ -68,6 +71,9 @@ impl ServerArgs {
         let starts = !self.print_config && !self.check;
         let mut layer = config::gather::<ServerRole>(self.config.as_deref(), self.settings.layer)?;
         let external = config::metastore::resolve(&layer)?;
+        if starts && config::tls::directory(&layer)?.is_some() {
+            super::block(maintenance::renew_master_if_expired(&layer), false)?;
+        }
         let security = security(&layer)?;
         let mut pod = Pod::resolve(&mut layer)?;
         let credentials = quorate_net::Credentials::from(security.to_peers.clone());
@@ -112,6 +118,7 @@ impl ServerArgs {
         }
 
         let mut settings = ServerSettings::resolve(&layer, joins)?;
+        let duties = MasterDuties::resolve(&layer, &settings)?;
         if self.print_config {
             return output::raw(settings.to_toml().as_bytes());
         }
@@ -126,7 +133,12 @@ impl ServerArgs {
         let doubts = reachable::doubts(&layer, &settings)?;
         if self.check {
             reachable::check_ports(&settings)?;
-            directory.as_deref().map(reachable::check_directory).transpose()?;
+            directory.as_deref().map(|path| reachable::check_directory("data_dir", path)).transpose()?;
+            if let Some(Destination::Directory(path, _)) = duties.schedule.as_ref().map(|it| &it.destination)
+            {
+                reachable::check_directory("backup.to", path)?;
+            }
+            reachable::check_service_user(&layer, &settings.data_dir, packaged::MASTER)?;
             reachable::check_owner(&*files, settings.node)?;
             if !doubts.is_empty() {
                 return Err(Failure::refused(doubts.join("; ")));
@@ -154,6 +166,7 @@ impl ServerArgs {
             let set = pod.as_ref().map(Pod::stateful_set).transpose()?;
             let mut stop = stop?;
             let node = cluster::start_master(&settings, options).await?;
+            duties.start(&node, &settings, &credentials)?;
 
             let handle = node.handle();
             tokio::spawn(

@@ -84,6 +84,9 @@ pub(super) struct StatusArgs {
     /// stdin
     #[arg(value_name = "FILE")]
     file: PathBuf,
+    /// File from `age-keygen` with the private key of an encrypted backup
+    #[arg(long, value_name = "FILE")]
+    identity: Option<PathBuf>,
 }
 
 /// The arguments of `snapshot restore`. All masters of the new cluster need the same file, members, token and revision.
@@ -93,6 +96,9 @@ pub(super) struct RestoreArgs {
     /// stdin
     #[arg(value_name = "FILE")]
     file: PathBuf,
+    /// File from `age-keygen` with the private key of an encrypted backup
+    #[arg(long, value_name = "FILE")]
+    identity: Option<PathBuf>,
     /// Read the node ID, members, cluster token and data directory from this `quorate server` configuration file [env:
     /// QUORATE_CONFIG]
     #[arg(long, value_name = "FILE")]
@@ -153,7 +159,14 @@ impl SaveArgs {
             None => snapshot_file::save(parts, &file, overwrite).await?,
         };
 
-        let text = describe(&file, &checked, shared.output);
+        let name = file.display().to_string();
+        let text = match (checked, shared.output) {
+            (Some(checked), format) => describe(&file, &checked, format),
+            (None, Format::Json) => format!("{:#}", json!({ "file": name, "encrypted": true })),
+            (None, Format::Table) => {
+                format!("{name}: saved, and encrypted to the master's backup.recipients")
+            }
+        };
         if snapshot_file::is_standard(&file) {
             output::note(&text);
             return Ok(());
@@ -163,8 +176,12 @@ impl SaveArgs {
 }
 
 impl StatusArgs {
+    fn read(&self) -> Result<Checked, Failure> {
+        snapshot_file::read_with(&self.file, Purpose::Check, self.identity.as_deref())
+    }
+
     fn run(self, format: Format) -> Result<(), Failure> {
-        output::line(&describe(&self.file, &snapshot_file::read(&self.file, Purpose::Check)?, format))
+        output::line(&describe(&self.file, &self.read()?, format))
     }
 }
 
@@ -184,6 +201,10 @@ fn describe(
     let revision = state.revision().0;
     let hash = format!("{:032x}", state.hash().0);
     let is_stale = label.is_some_and(|it| it.is_stale);
+    let application = state.application().map(|it| {
+        let records = state.read_application(|context| context.records.from("").count());
+        (it, records, state.application_status().timers)
+    });
 
     if format == Format::Json {
         let member = |it: &pb::MemberRecord| {
@@ -193,7 +214,7 @@ fn describe(
             })
         };
         let members: Vec<Value> = members.iter().map(member).collect();
-        let value = json!({
+        let mut value = json!({
             "file": file.display().to_string(), "whole": true, "format": identity.format,
             "cluster": records::hex(identity.cluster.0), "node": identity.node.0, "index": at.index.0,
             "term": at.term.0, "revision": revision, "hash": hash, "bytes": size, "members": members,
@@ -201,6 +222,10 @@ fn describe(
             "sessions": sessions, "alarms": alarms, "saved_wall_ms": label.map(|it| it.wall_ms), "stale": is_stale,
             "key_leases": key_leases,
         });
+        if let Some((it, records, timers)) = application {
+            value["application"] =
+                json!({ "name": it.name, "version": it.version, "records": records, "timers": timers });
+        }
         return format!("{value:#}");
     }
 
@@ -209,11 +234,17 @@ fn describe(
     };
     let members: Vec<String> = members.iter().map(member).collect();
     let date = label.map_or_else(String::new, |it| format!(" at {}", output::time::utc(it.wall_ms)));
+    let application = application.map_or_else(String::new, |(it, records, timers)| {
+        format!(
+            "\napplication {}, version {}: {records} records, {timers} timers and leases",
+            it.name, it.version
+        )
+    });
     let lines = [
         format!("{}: {size} bytes, format {}, state hash {hash}", file.display(), identity.format),
         format!("cluster {}, written by node {}{date}", records::hex(identity.cluster.0), identity.node),
         format!("index {}, term {}, revision {revision}", at.index, at.term),
-        format!("{keys} keys, {jobs} jobs with {tasks} tasks, {executors} executors"),
+        format!("{keys} keys, {jobs} jobs with {tasks} tasks, {executors} executors{application}"),
         format!("{sessions} sessions, {leases} leases, {alarms} alarms, {key_leases} leases of keys"),
         format!("members: {}", if members.is_empty() { "none".to_owned() } else { members.join(", ") }),
         if is_stale { format!("whole, but {STALE}") } else { "whole".to_owned() },
@@ -281,7 +312,8 @@ impl RestoreArgs {
 
         let token = layer.read("cluster_token", String::new(), |text| Ok(text.to_owned()))?;
         let directory = layer.read("data_dir", PathBuf::new(), |text| Ok(PathBuf::from(text)))?;
-        let Checked { saved, label, .. } = snapshot_file::read(&self.file, Purpose::Restore)?;
+        let Checked { saved, label, .. } =
+            snapshot_file::read_with(&self.file, Purpose::Restore, self.identity.as_deref())?;
         if label.is_some_and(|it| it.is_stale) {
             output::note(&format!("note: the backup is {STALE}"));
         }
@@ -403,7 +435,7 @@ fn newest_members(configured: Members, saved: &Saved, node: NodeId, token: &str)
     output::note(&format!(
         "note: the backup has the masters {}, and the settings {}: the new cluster gets those of the {whose}, unless you give --members",
         format_members(&voters),
-        format_members(&configured)
+        if configured.is_empty() { "none".to_owned() } else { format_members(&configured) }
     ));
     taken.clone()
 }

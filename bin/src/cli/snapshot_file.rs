@@ -10,10 +10,12 @@ use crate::{
             saved::{Saved, SavedError, check_saved, read_saved, read_saved_file},
         },
     },
+    config::encoding,
     failure::Failure,
     output,
 };
 use futures::StreamExt as _;
+use quorate_maintenance::backups::{Identities, is_encrypted};
 use quorate_proto::v1 as pb;
 use std::{
     fmt::Display,
@@ -81,7 +83,8 @@ pub(super) fn stream(path: &Path) -> Result<Option<Box<dyn Write>>, Failure> {
     }
 }
 
-/// Copies the parts that a master streams to `out`, and checks them on the way. Returns the snapshot that they make.
+/// Copies the parts that a master streams to `out`, and checks them on the way. Returns the snapshot that they make, unless
+/// the master has encrypted it.
 ///
 /// # Errors
 /// Refused: the snapshot is incomplete, or cannot be written.
@@ -89,33 +92,35 @@ pub(super) async fn copy(
     parts: ClientStream<pb::SnapshotPart>,
     out: &mut dyn Write,
     path: &Path,
-) -> Result<Checked, Failure> {
+) -> Result<Option<Checked>, Failure> {
     let (sender, receiver) = sync_channel(PARTS);
     let name = path.display().to_string();
     let check =
         thread::spawn(move || read_stream(&name, Parts { receiver, rest: Vec::new() }, Purpose::Check));
 
     // An error here is returned first: the check would only report that the data ended too early.
-    write_parts(parts, out, path, |data| drop(sender.send(data))).await?;
+    let is_plain = write_parts(parts, out, path, |data| drop(sender.send(data))).await?;
     drop(sender);
 
     let checked = check.join().map_err(|_| Failure::refused("the snapshot could not be checked"))?;
-    checked.map_err(not_whole)
+    is_plain.then(|| checked.map_err(not_whole)).transpose()
 }
 
-/// Writes each part to `out` and passes it to `seen`, and prints the progress.
+/// Writes each part to `out` and passes it to `seen`, and prints the progress. Returns false if the parts are encrypted.
 async fn write_parts(
     mut parts: ClientStream<pb::SnapshotPart>,
     out: &mut dyn Write,
     path: &Path,
     mut seen: impl FnMut(Vec<u8>),
-) -> Result<(), Failure> {
+) -> Result<bool, Failure> {
+    let mut is_plain = true;
     let mut bytes = 0;
     let mut last_progress = Instant::now();
 
     while let Some(next) = parts.next().await {
         let data = next?.data;
         out.write_all(&data).map_err(failed("write", path))?;
+        is_plain &= bytes > 0 || !is_encrypted(&data);
         bytes += data.len();
         seen(data.to_vec());
 
@@ -124,7 +129,7 @@ async fn write_parts(
             output::note(&format!("{} MiB", bytes >> 20));
         }
     }
-    out.flush().map_err(failed("write", path))
+    out.flush().map(|()| is_plain).map_err(failed("write", path))
 }
 
 fn not_whole(error: impl Display) -> Failure {
@@ -140,7 +145,7 @@ pub(super) async fn save(
     parts: ClientStream<pb::SnapshotPart>,
     path: &Path,
     overwrite: bool,
-) -> Result<Checked, Failure> {
+) -> Result<Option<Checked>, Failure> {
     let file = resolve_links(path);
     let name = file.file_name().ok_or_else(|| {
         Failure::usage(format!("`{}` is not a file name: specify the file to write", path.display()))
@@ -152,10 +157,9 @@ pub(super) async fn save(
     let mut out = begin(&part)?;
     let saved = match write_parts(parts, &mut out, &part, drop).await {
         // Read back from the file, because only that shows what was written.
-        Ok(()) => out
-            .sync_all()
-            .map_err(failed("sync", &part))
-            .and_then(|()| read(&part, Purpose::Check).map_err(|it| not_whole(it.message))),
+        Ok(is_plain) => out.sync_all().map_err(failed("sync", &part)).and_then(|()| {
+            is_plain.then(|| read(&part, Purpose::Check).map_err(|it| not_whole(it.message))).transpose()
+        }),
         Err(failure) => Err(failure),
     };
     let saved = saved.inspect_err(|_| {
@@ -209,7 +213,7 @@ fn begin(part: &Path) -> Result<File, Failure> {
 fn is_leftover(part: &Path) -> bool {
     let mut begin = Vec::new();
     let read = File::open(part).and_then(|file| file.take(64).read_to_end(&mut begin));
-    read.is_ok() && (begin.is_empty() || begins_as_snapshot(&begin))
+    read.is_ok() && (begin.is_empty() || begins_as_snapshot(&begin) || is_encrypted(&begin))
 }
 
 /// Reads and checks a whole snapshot of Quorate's or of etcd's; `-` is stdin.
@@ -217,6 +221,18 @@ fn is_leftover(part: &Path) -> bool {
 /// # Errors
 /// What is wrong, and where.
 pub(super) fn read(path: &Path, purpose: Purpose) -> Result<Checked, Failure> {
+    read_with(path, purpose, None)
+}
+
+pub(super) fn identities(path: &Path) -> Result<Identities, Failure> {
+    let text = encoding::decode(&fs::read(path).map_err(failed("read", path))?);
+    let parsed = text.and_then(|text| text.parse());
+    parsed.map_err(|why| Failure::usage(format!("--identity {}: {why}", path.display())))
+}
+
+/// Like [`read`], with the file of private keys that an encrypted snapshot needs.
+pub(super) fn read_with(path: &Path, purpose: Purpose, identity: Option<&Path>) -> Result<Checked, Failure> {
+    let identity = identity.map(identities).transpose()?;
     let name = path.display().to_string();
     let failed = |error: io::Error| SavedError::from(DiskError::new("read", &name, &error));
     let file = (!is_standard(path)).then(|| File::open(path)).transpose().map_err(failed)?;
@@ -230,6 +246,16 @@ pub(super) fn read(path: &Path, purpose: Purpose) -> Result<Checked, Failure> {
     };
     let mut bytes = Vec::new();
     source.take(SIGNATURE_BYTES as u64).read_to_end(&mut bytes).map_err(failed)?;
+
+    if is_encrypted(&bytes) {
+        let next = "pass --identity with a file from `age-keygen` whose public key is in backup.recipients";
+        let identity =
+            identity.ok_or_else(|| Failure::usage(format!("{name} is encrypted")).with_next(next))?;
+        let plain = identity.decrypt(Read::chain(&bytes[..], source));
+        let plain = plain
+            .map_err(|why| Failure::refused(format!("{name} cannot be decrypted: {why}")).with_next(next))?;
+        return Ok(read_stream(&name, plain, purpose)?);
+    }
 
     match (begins_as_database(&bytes), file.as_ref().filter(|_| is_file)) {
         (true, Some(file)) => read_database(&name, file),

@@ -13,6 +13,7 @@ use super::{
 };
 use crate::failure::Failure;
 use quorate_core::{agent::AgentConfig, contract::LeaseTimes, limits, types::JobId};
+use quorate_maintenance::credentials::CredentialsDirectory;
 use std::{net::IpAddr, path::PathBuf, time::Duration};
 
 /// `quorate agent`.
@@ -46,7 +47,7 @@ impl Role for AgentRole {
         Key { name: "executor.kill", flag: "executor-kill", variable: "QUORATE_EXECUTOR_KILL", value: "DURATION", help: "Maximum time needed to kill a task. Use the same value as on the masters [default: 500ms]" },
         Key { name: "executor.drift_ppm", flag: "executor-drift-ppm", variable: "QUORATE_EXECUTOR_DRIFT_PPM", value: "NUMBER", help: "Maximum clock drift between a master and this executor, in parts per million. Use the same value as on the masters [default: 1000]" },
         Key { name: "insecure", flag: "insecure", variable: "QUORATE_INSECURE", value: "", help: "Allow listening on non-loopback addresses without TLS" },
-        tls::KEYS[0], tls::KEYS[1], tls::KEYS[2], tls::KEYS[3], tls::KEYS[4],
+        tls::KEYS[0], tls::KEYS[1], tls::KEYS[2], tls::KEYS[3], tls::KEYS[4], tls::KEYS[5],
         logs::FORMAT,
         logs::LEVEL,
     ];
@@ -71,6 +72,8 @@ pub(crate) struct AgentSettings {
     /// Check period, kill time and drift. The masters determine time to live and grace.
     pub(crate) lease: LeaseTimes,
     pub(crate) tls: Option<TlsSettings>,
+    /// Set if the executor renews its certificate.
+    pub(crate) credentials: Option<CredentialsDirectory>,
     pub(crate) logs: Logs,
 }
 
@@ -86,12 +89,15 @@ impl AgentSettings {
                 .with_next("pass --data-dir with a directory on a local disk"));
         }
 
+        let credentials = tls::directory(layer)?;
+        let endpoints = match &credentials {
+            Some(directory) => directory.endpoints()?,
+            None => parse_endpoints(endpoints).map_err(Failure::usage)?,
+        };
+
         let settings = Self {
-            endpoints: layer.read(
-                "endpoints",
-                parse_endpoints(endpoints).map_err(Failure::usage)?,
-                parse_endpoints,
-            )?,
+            endpoints: layer.read("endpoints", endpoints, parse_endpoints)?,
+            credentials,
             name: layer.read("name", host_name(), parse_name)?,
             listen: layer.read("listen", ANY_LOOPBACK_PORT.to_owned(), |text| parse_address(text, true))?,
             advertise: layer.read("advertise", None, |text| parse_address(text, false).map(Some))?,
@@ -178,7 +184,7 @@ fn processors() -> u32 {
     u32::try_from(count).unwrap_or(limits::EXECUTOR_SLOTS).min(limits::EXECUTOR_SLOTS)
 }
 
-fn host_name() -> String {
+pub(crate) fn host_name() -> String {
     let name = rustix::system::uname().nodename().to_string_lossy().into_owned();
     parse_name(&name).unwrap_or_else(|_| "executor".to_owned())
 }

@@ -12,7 +12,8 @@ use crate::{
 /// The prefix of all variables of Quorate.
 const PREFIX: &str = "QUORATE_";
 /// Known variables that are not settings of a role: those of the command line, and those that tasks get.
-const OTHERS: [&str; 19] = [
+const OTHERS: [&str; 20] = [
+    "QUORATE_CREDENTIALS",
     "QUORATE_CACERT",
     "QUORATE_CERT",
     "QUORATE_KEY",

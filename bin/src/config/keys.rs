@@ -136,7 +136,7 @@ fn distance(one: &str, other: &str) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{agent::AgentRole, server::ServerRole};
+    use crate::config::{agent::AgentRole, server::ServerRole, worker::WorkerRole};
 
     #[test]
     fn flag_and_variable_follow_from_the_name() {
@@ -152,12 +152,16 @@ mod tests {
     }
 
     /// The help for `endpoints` of an executor, whose flag is common to all commands.
-    const MASTERS: &str = "Comma-separated client addresses of the masters [default: 127.0.0.1:7701]";
+    const MASTERS: &str = "Comma-separated client addresses of the masters [default: those in `tls.directory`, or 127.0.0.1:7701]";
 
     /// The text of `docs/reference/settings.md`, made from the keys.
     fn page() -> String {
         let mut page = include_str!("settings.head.md").to_owned();
-        let roles = [(ServerRole::COMMAND, ServerRole::KEYS), (AgentRole::COMMAND, AgentRole::KEYS)];
+        let roles = [
+            (ServerRole::COMMAND, ServerRole::KEYS),
+            (AgentRole::COMMAND, AgentRole::KEYS),
+            (WorkerRole::COMMAND, WorkerRole::KEYS),
+        ];
         for (command, keys) in roles {
             page += &format!(
                 "\n## `{command}`\n\n| Setting | Value | Default | Description |\n|---|---|---|---|\n"

@@ -1,6 +1,7 @@
 //! Configuration from a TOML file, environment variables and flags; each overrides the one before.
 
 pub(crate) mod agent;
+pub(crate) mod backups;
 pub(crate) mod credentials;
 pub(crate) mod document;
 pub(crate) mod encoding;
@@ -15,6 +16,7 @@ pub(crate) mod layer;
 pub(crate) mod logs;
 pub(crate) mod metastore;
 mod moved_modules;
+pub(crate) mod packaged;
 mod paths;
 pub(crate) mod pod;
 pub(crate) mod reachable;
@@ -24,6 +26,7 @@ pub(crate) mod small_files;
 mod task_users;
 pub(crate) mod tls;
 pub(crate) mod values;
+pub(crate) mod worker;
 
 use crate::failure::Failure;
 use keys::Role;

@@ -12,7 +12,6 @@ const KINDS: [&str; 2] = ["DIRECTORY", "FILE"];
 /// # Errors
 /// Wrong use: quotes around the path, a control character in it, or an unknown home directory.
 pub(super) fn check(layer: &mut Layer, keys: &'static [Key]) -> Result<(), Failure> {
-    let home = std::env::var("HOME").ok().filter(|home| !home.is_empty());
     for key in keys.iter().filter(|key| KINDS.contains(&key.value)) {
         let Some(setting) = layer.get(key.name).cloned() else { continue };
         // An earlier start may have created a directory with such a name.
@@ -20,13 +19,17 @@ pub(super) fn check(layer: &mut Layer, keys: &'static [Key]) -> Result<(), Failu
             continue;
         }
 
-        let text = layer.read(key.name, String::new(), |text| read(text, home.as_deref()))?;
+        let text = layer.read(key.name, String::new(), expand)?;
         layer.set(key.name, text, setting.origin);
     }
     Ok(())
 }
 
 /// Checks one path, and expands its `~`.
+pub(super) fn expand(text: &str) -> Result<String, String> {
+    read(text, std::env::var("HOME").ok().filter(|home| !home.is_empty()).as_deref())
+}
+
 fn read(text: &str, home: Option<&str>) -> Result<String, String> {
     if let Some(letter) = text.chars().find(|letter| letter.is_control()) {
         return Err(format!("{text:?} contains {letter:?}, which is not allowed in a path"));

@@ -32,7 +32,7 @@ pub(super) fn require_private(host: &HostConfig, data_dir: &Path, layer: &Layer)
         return Ok(());
     }
 
-    for key in ["tls.key", "secrets_dir"] {
+    for key in ["tls.key", "tls.directory", "secrets_dir"] {
         layer.read(key, (), |path| {
             if is_open_to_others(Path::new(path), data_dir) {
                 return Err(format!(

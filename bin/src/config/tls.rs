@@ -5,6 +5,7 @@
 
 use super::{keys::Key, layer::Layer, values::parse_duration};
 use crate::failure::Failure;
+use quorate_maintenance::credentials::CredentialsDirectory;
 use quorate_net::{
     Credentials,
     server::Security,
@@ -16,12 +17,13 @@ use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 pub(crate) const DOMAIN: &str = "quorate";
 
 #[rustfmt::skip]
-pub(super) const KEYS: [Key; 5] = [
+pub(super) const KEYS: [Key; 6] = [
     Key { name: "tls.ca", flag: "tls-ca", variable: "QUORATE_TLS_CA", value: "FILE", help: "File of trusted CA certificates. Set it together with `tls.cert` and `tls.key` to enable TLS" },
     Key { name: "tls.cert", flag: "tls-cert", variable: "QUORATE_TLS_CERT", value: "FILE", help: "Certificate of this process. All TLS files are reloaded when they change" },
     Key { name: "tls.key", flag: "tls-key", variable: "QUORATE_TLS_KEY", value: "FILE", help: "Private key for `tls.cert`" },
     Key { name: "tls.crl", flag: "tls-crl", variable: "QUORATE_TLS_CRL", value: "FILE", help: "File of certificate revocation lists (CRLs) [default: none]" },
     Key { name: "tls.domain", flag: "tls-domain", variable: "QUORATE_TLS_DOMAIN", value: "NAME", help: "Domain that identifies the cluster's certificates. A master's certificate must contain the DNS name master.NAME, and an executor's certificate must contain executor.NAME [default: quorate]" },
+    Key { name: "tls.directory", flag: "tls-directory", variable: "QUORATE_TLS_DIRECTORY", value: "DIRECTORY", help: "Credentials from `quorate init` or `quorate join`, which this process renews automatically. Use it instead of `tls.ca`, `tls.cert` and `tls.key`" },
 ];
 
 impl From<TlsError> for Failure {
@@ -34,6 +36,25 @@ impl From<TlsError> for Failure {
 /// code but that of wrong use.
 fn failure(error: &TlsError, message: String) -> Failure {
     if error.passes() { Failure::refused(message) } else { Failure::usage(message) }
+}
+
+/// The directory of credentials that renew themselves, if the settings name one.
+///
+/// # Errors
+/// Wrong use: it is not such a directory, or the settings also name other certificates.
+pub(crate) fn directory(layer: &Layer) -> Result<Option<CredentialsDirectory>, Failure> {
+    let is_set = |name: &&str| layer.get(name).is_some_and(|it| !it.text.is_empty());
+    if !is_set(&"tls.directory") {
+        return Ok(None);
+    }
+
+    if let Some(other) = ["tls.ca", "tls.cert", "tls.key", "tls.domain"].into_iter().find(is_set) {
+        return Err(Failure::usage(format!("{}{other} and tls.directory are both set", layer.blame(other)))
+            .with_next("remove one of the two settings"));
+    }
+    layer.read("tls.directory", None, |path| {
+        CredentialsDirectory::open(path).map(Some).map_err(|it| it.to_string())
+    })
 }
 
 /// The files of a master or an executor.
@@ -49,6 +70,11 @@ impl TlsSettings {
         let given =
             KEYS.map(|key| layer.get(key.name).map(|it| it.text.clone()).filter(|text| !text.is_empty()));
 
+        if let Some(directory) = directory(layer)? {
+            let files = TlsFiles { crl: given[3].clone().map(PathBuf::from), ..directory.tls_files() };
+            return Ok(Some(Self { files, domain: DOMAIN.to_owned() }));
+        }
+
         // Any of the four files turns TLS on, and the first three are then required.
         let Some(first) = given[..4].iter().position(Option::is_some) else { return Ok(None) };
         if let Some(missing) = given[..3].iter().position(Option::is_none) {
@@ -63,7 +89,7 @@ impl TlsSettings {
             ));
         }
 
-        let [files @ .., domain] = given;
+        let [files @ .., domain, _] = given;
         let [ca, cert, key, crl] = files.map(|file| file.map(PathBuf::from));
         Ok(Some(Self {
             files: TlsFiles { ca, cert, key, crl },
@@ -89,6 +115,12 @@ impl TlsSettings {
         })?;
 
         Ok((tls, format!("master.{}", self.domain)))
+    }
+
+    /// The paths of all files.
+    pub(super) fn paths(&self) -> impl Iterator<Item = &PathBuf> {
+        let TlsFiles { ca, cert, key, crl } = &self.files;
+        [ca, cert, key, crl].into_iter().flatten()
     }
 
     /// Whether a client that calls this host accepts the certificate.

@@ -156,6 +156,7 @@ pub(crate) fn description(of: &v2::Description) -> Value {
         "loaded_replicas": sums.loaded_replicas,
         "under_replicated": sums.under_replicated,
         "lacking": sums.lacking,
+        "moving": sums.moving,
         "colocated": sums.colocated,
         "required": Vec::from_iter(of.required.iter().map(ToString::to_string)),
         "spread": of.spread,

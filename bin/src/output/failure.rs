@@ -20,6 +20,9 @@ pub(crate) fn print(failure: &Failure, format: Format) {
             if let (Some(next), Some(fields)) = (&failure.next, error.as_object_mut()) {
                 fields.insert("next".to_owned(), json!(next));
             }
+            if let Some(rejection) = &failure.rejection {
+                error["rejection"] = serde_json::from_str(rejection).unwrap_or_else(|_| json!(rejection));
+            }
             json!({ "error": error }).to_string()
         }
     };

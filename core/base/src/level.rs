@@ -122,6 +122,12 @@ pub const LOST_ONCE_LEVEL: u32 = 11;
 /// lease. Jobs can have volumes and readiness checks, and batch jobs can choose what an interruption means.
 pub const IDENTITY_LEVEL: u32 = 11;
 
+/// From this level on, the masters can host a user's own state machine.
+pub const APPLICATION_LEVEL: u32 = 11;
+
+/// From this level on, the cluster can have its own CA, and admit nodes that have a join token.
+pub const ENROLLMENT_LEVEL: u32 = 11;
+
 /// The newest feature level that shipped programs know.
 pub const SHIPPED_LEVEL: u32 = 11;
 

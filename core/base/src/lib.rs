@@ -5,6 +5,8 @@
 pub mod config;
 pub mod entry;
 pub mod fingerprint;
+#[doc(hidden)]
+pub mod host;
 pub mod key_error;
 pub mod lease;
 pub mod level;

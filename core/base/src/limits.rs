@@ -1,9 +1,13 @@
 //! Every bound, by name. A request over one is refused with an error that names it, never dropped silently.
 
+mod application;
+mod enrollment;
 mod jobs;
 mod pieces;
 mod sources;
 
+pub use application::*;
+pub use enrollment::*;
 pub use jobs::*;
 pub use pieces::*;
 pub use sources::*;

@@ -478,6 +478,12 @@ marks! {
     SlowLeaderStays = "raft: a leader with a slow disk stays because its peers are not much faster",
     RenewedEarly = "lease: a keep-alive is acknowledged before it is committed",
     EarlyRenewalsInherited = "lease: a new leader renews all key leases because of its predecessor's early renewals",
+    ApplicationRejects = "application: a command is rejected",
+    ApplicationUpgraded = "application: the cluster switches to a higher version",
+    ApplicationCallRefused = "application: a command fails the leader's trial",
+    ApplicationEventPostponed = "application: an event fails the leader's trial, and is postponed",
+    ApplicationTimerOvertaken = "application: a timer or lease is changed after the leader has found it due",
+    ApplicationLeaseSpared = "application: the leader holds back the expiry of a lease",
 }
 
 #[cfg(feature = "marks")]

@@ -128,6 +128,7 @@ points! {
 
     // The rows above are released, and must not change. Add new rows at the end, without the name of a mark.
     [open]
+    ApplicationTimersLate = "application-timers-late", "a leader delivers an application's timers late";
 }
 
 #[cfg(feature = "fault-points")]

@@ -170,6 +170,10 @@ pub enum ClusterEvent {
         /// The task that gets the room.
         by: TaskKey,
     },
+    /// The cluster has started its application, or has switched to a higher version of it.
+    ApplicationUpgraded(Box<quorate_proto::v2::ApplicationVersion>),
+    /// The application cannot handle an event, which is tried again later.
+    ApplicationEventFailed(Box<quorate_proto::v2::FailingTimer>),
 }
 
 impl ClusterEvent {

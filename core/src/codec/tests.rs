@@ -333,6 +333,9 @@ fn all_later() -> Vec<(LogProposal, &'static str)> {
     let request = Box::new(message!(v2::RegisterExecutorRequest { requested_ns: 1 }));
     let report = Box::new(message!(v2::ExecutorReport { rival: 3 }));
     let deletion = Box::new(message!(v2::DeleteVolumeRequest { directory: 4 }));
+    let lifetime = v2::change_enrollment_request::Change::SetLifetimeMs(4);
+    let enrollment = Box::new(message!(v2::ChangeEnrollmentRequest { change: Some(lifetime) }));
+    let call = Box::new(message!(v2::CallApplicationRequest { command: "1".into() }));
 
     let commands = [
         (
@@ -346,6 +349,29 @@ fn all_later() -> Vec<(LogProposal, &'static str)> {
         (
             LogCommand::DeleteVolume { request: deletion },
             "0105013400000005000000000000000600000000000000010700000000000000080000000000000009000000000000000002000000000000001804",
+        ),
+        (
+            LogCommand::Enrollment { request: enrollment },
+            "0132011c00000005000000000000000600000000000000000002000000000000001004",
+        ),
+        (
+            LogCommand::CallApplication { request: call, user: "u".into() },
+            "0160013e00000005000000000000000600000000000000010700000000000000080000000000000009000000000000000003000000000000001a0131010000000000000075",
+        ),
+        (
+            LogCommand::RefuseApplicationCall { refusal: crate::refuse::invalid("m".into()) },
+            "016101370000000500000000000000060000000000000001070000000000000008000000000000000900000000000000000500000000000000080112016d",
+        ),
+        (
+            LogCommand::SetApplication { name: "a".into(), version: 2 },
+            "0162011f00000005000000000000000600000000000000000001000000000000006102000000",
+        ),
+        (
+            LogCommand::FireApplicationTimers {
+                due: vec!["d".into()],
+                failed: vec![("f".into(), "e".into())],
+            },
+            "0163013d00000005000000000000000600000000000000000001000000000000000100000000000000640100000000000000010000000000000066010000000000000065",
         ),
     ];
     let id = RequestId { session: SessionId(7), sequence: 8, lowest_open: 9 };

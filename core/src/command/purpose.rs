@@ -49,6 +49,10 @@ pub(crate) enum Purpose {
     PlaceSegments,
     /// Records the news about one executor's identity, readiness checks and volumes.
     ExecutorReport(ExecutorId),
+    /// Starts or upgrades the application.
+    ApplicationVersion,
+    /// Delivers the application's timers and expired leases.
+    ApplicationTimers,
 }
 
 impl Purpose {

@@ -1,7 +1,8 @@
 //! Validates the requests of both API packages, and turns those that change the state into commands.
 
 use super::{
-    LogCommand, RequestId, alarms, catalog, configuration, definition, engine, executors,
+    LogCommand, RequestId, alarms, application, catalog, configuration, definition, engine, enrollment,
+    executors,
     field::{Checked, above_zero, job_id, number, value},
     jobs, keys, members, participants, places, sources, specification, users, validate,
 };
@@ -196,6 +197,9 @@ impl LogCommand {
             Some(BodyV2::RegisterSegment(it)) => catalog_v2(places::register(it)?),
             Some(BodyV2::DeleteSegment(it)) => catalog_v2(*it),
             Some(BodyV2::ForgetGarbage(it)) => catalog_v2(places::forget_garbage(it)?),
+            Some(BodyV2::CallApplication(it)) => application::call(it)?,
+            Some(BodyV2::QueryApplication(it)) => return application::query(it).map(|()| None),
+            Some(BodyV2::ChangeEnrollment(it)) => enrollment::change(it)?,
             Some(BodyV2::FreeCompacted(_)) => Self::FreeCompacted,
             Some(BodyV2::NoteBackup(_)) => Self::NoteBackup,
             Some(BodyV2::EndLogin(it)) => Self::EndLogin { request: it.clone() },

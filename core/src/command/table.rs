@@ -25,8 +25,8 @@ use super::{
 };
 use crate::{
     level::{
-        EARLY_RENEWALS_LEVEL, FIRST_LEVEL, IDENTITY_LEVEL, JOBS_LEVEL, KEYS_LEVEL, OPERATED_LEVEL,
-        TIMESTAMPS_LEVEL, USERS_LEVEL, V2_LEVEL,
+        APPLICATION_LEVEL, EARLY_RENEWALS_LEVEL, ENROLLMENT_LEVEL, FIRST_LEVEL, IDENTITY_LEVEL, JOBS_LEVEL,
+        KEYS_LEVEL, OPERATED_LEVEL, TIMESTAMPS_LEVEL, USERS_LEVEL, V2_LEVEL,
     },
     types::{
         AttemptId, ExecutorId, Incarnation, JobId, LeaseId, NodeId, Revision, SessionId, StorageId, Timestamp,
@@ -302,6 +302,10 @@ macro_rules! with_commands {
             EndLogin { request: v2::EndLoginRequest as message }
                 => 305, (Access, V2_LEVEL, Client, grows: false, reads_values: false);
 
+            /// Changes the CA, a join token or an enrolled node. A full disk must not keep certificates from being renewed.
+            Enrollment { request: Box<v2::ChangeEnrollmentRequest> as message }
+                => 306, (Access, ENROLLMENT_LEVEL, Client, grows: false, reads_values: false);
+
             // Migrations.
 
             /// A `quorate.v1` request about sources or workers, or a worker's heartbeat that has news.
@@ -316,6 +320,26 @@ macro_rules! with_commands {
                 progress: Option<Box<v2::Progress>> as optional_message,
             }
                 => 272, (Migration, V2_LEVEL, Session, grows: true, reads_values: false);
+
+            // A user's application.
+
+            /// A command for the application, which has passed the leader's trial. `user` has sent it.
+            CallApplication { request: Box<v2::CallApplicationRequest> as message, user: String as plain }
+                => 352, (Application, APPLICATION_LEVEL, Session, grows: true, reads_values: false);
+
+            /// Refuses a command that has failed the trial. The refusal goes through the log, so that the
+            /// request has exactly one response even if an earlier attempt was applied.
+            RefuseApplicationCall { refusal: pb::Refusal as message }
+                => 353, (Application, APPLICATION_LEVEL, Session, grows: false, reads_values: false);
+
+            /// Starts the application, or switches to a higher version, which all members have.
+            SetApplication { name: String as plain, version: u32 as plain }
+                => 354, (Application, APPLICATION_LEVEL, Masters, grows: false, reads_values: false);
+
+            /// Delivers the timers and leases with the keys `due`, and postpones those that have `failed`
+            /// the leader's trial, each for the given reason.
+            FireApplicationTimers { due: Vec<String> as plain, failed: Vec<(String, String)> as plain }
+                => 355, (Application, APPLICATION_LEVEL, Masters, grows: false, reads_values: false);
         }
     };
 }
@@ -388,6 +412,7 @@ pub(crate) enum FeatureId {
     Keys,
     Catalog,
     Cluster,
+    Application,
 }
 
 /// Who sends a command.

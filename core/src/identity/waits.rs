@@ -3,6 +3,9 @@
 use super::{DirectoryStatus, Identity};
 use crate::types::NodeId;
 
+/// Begins the alarm of a master whose cluster has not begun.
+pub(crate) const WAITS_FOR_FOUNDERS: &str = "waits until all who found the cluster are there";
+
 impl Identity {
     /// Why a directory does not take part yet; `None` once it does.
     #[must_use]
@@ -23,12 +26,8 @@ impl Identity {
 
         let missing: Vec<_> = self.not_heard().map(|node| node.to_string()).collect();
         let told = self.told.as_ref().map(|told| format!("; {told}")).unwrap_or_default();
-        (!missing.is_empty()).then(|| {
-            format!(
-                "waits until all who found the cluster are there; not heard of: nodes {}{told}",
-                missing.join(", ")
-            )
-        })
+        (!missing.is_empty())
+            .then(|| format!("{WAITS_FOR_FOUNDERS}; not heard of: nodes {}{told}", missing.join(", ")))
     }
 
     fn waits_for_greetings(&self) -> String {

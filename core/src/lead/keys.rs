@@ -31,6 +31,10 @@ impl Keys {
         self.spared_until = self.spared_until.max(time.plus_ms(unreachable_ms.min(KEY_LEASE_GRACE_MS)));
     }
 
+    pub(super) const fn spared_until(&self) -> ClusterTime {
+        self.spared_until
+    }
+
     /// Whether a lease has expired, or the log needs a fresh time stamp: the next leader counts on from the last entry's time.
     pub(super) fn is_expiry_due(&self, time: ClusterTime, state: &State) -> bool {
         let is_idle = state.time().plus_ms(KEY_LEASE_CLOCK_MS) <= time;

@@ -57,6 +57,8 @@ pub struct LeaderState {
     proposed: BTreeMap<Purpose, Index>,
     /// Nothing is proposed before this time, because too much was uncommitted.
     resume_at: Time,
+    /// A fault point holds the application's timers back until this time.
+    pub(crate) timers_held_until: Option<Time>,
     heartbeat: Duration,
     /// The founding voters, as long as the log does not name them.
     pub founders: Vec<pb::MemberRecord>,
@@ -98,6 +100,7 @@ impl LeaderState {
             dispatch: Dispatch::new(config.cluster, term, call_base),
             proposed: BTreeMap::new(),
             resume_at: now,
+            timers_held_until: None,
             heartbeat: config.timing.heartbeat,
             founders: Vec::new(),
             known_level: None,
@@ -267,6 +270,7 @@ impl LeaderState {
         }
 
         let time = self.time(now);
+        self.timers_held_until.take_if(|until| *until <= now);
         let is_free = |kind| !self.proposed.contains_key(&kind);
         let mut timers = Timers { time, wall_ms: self.wall_ms, is_free: &is_free, due: &mut due };
 
@@ -280,6 +284,11 @@ impl LeaderState {
             (!leases.is_empty()).then_some(LogCommand::ExpireLeases { leases })
         });
         state.poll_timers(&mut timers);
+        if state.application().is_some() && self.timers_held_until.is_none() {
+            timers.poll(Purpose::ApplicationTimers, || {
+                state.due_application_timers(time, self.wall_ms, self.keys.spared_until())
+            });
+        }
 
         // The proposals below need no deadline of their own: a heartbeat later is soon enough.
         if state.write_level() >= KEYS_LEVEL {
@@ -535,9 +544,15 @@ impl LeaderState {
         }
 
         let lease = if self.can_propose(Purpose::Expire) { self.leases.next_end() } else { None };
-        let by_time =
-            state.next_deadline(&|kind| !self.proposed.contains_key(&kind)).map(|time| self.clock.when(time));
-        [lease, by_time].into_iter().flatten().min().map_or(Time::FAR, |at| at.max(self.resume_at))
+        let is_held = |kind| kind == Purpose::ApplicationTimers && self.timers_held_until.is_some();
+        let by_time = state
+            .next_deadline(&|kind| !self.proposed.contains_key(&kind) && !is_held(kind))
+            .map(|time| self.clock.when(time));
+        [lease, by_time, self.timers_held_until]
+            .into_iter()
+            .flatten()
+            .min()
+            .map_or(Time::FAR, |at| at.max(self.resume_at))
     }
 
     /// The next call to make, if there is one.

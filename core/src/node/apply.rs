@@ -132,6 +132,9 @@ impl Node {
         if let Some(why) = missing_value(&applied.reply) {
             return self.stop_unread(why);
         }
+        if let Some(why) = applied.blocker {
+            return self.stop_for_application(index, why);
+        }
 
         // A put that keeps the value of its key adds more to memory than to the log.
         self.snapshots

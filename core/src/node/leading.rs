@@ -21,12 +21,24 @@ impl Node {
         let Some(lead) = &mut self.lead else { return };
         lead.known_level = known_level;
         lead.wall_ms = self.now.wall_ms;
-        let due = lead.due_commands(self.now.time, &self.state);
+        let was_held = lead.timers_held_until.is_some();
+        let mut due = lead.due_commands(self.now.time, &self.state);
+
+        if !was_held
+            && let Some(at) = due.iter().position(|(kind, _)| *kind == Purpose::ApplicationTimers)
+            && self.raft.points.should_fire(FaultPoint::ApplicationTimersLate)
+        {
+            due.remove(at);
+            lead.timers_held_until = Some(self.now.time + 8 * self.config.timing.heartbeat);
+        }
 
         // Alarms come first: they are rare, and must not wait behind commands that are always due.
         self.raise_divergence_alarms();
         for (kind, command) in due {
             self.propose_tracked(kind, command);
+        }
+        if self.state.hosted().is_some() {
+            self.lead_application();
         }
 
         while let Some(call) = self.lead.as_mut().and_then(|lead| lead.next_call(&self.state)) {

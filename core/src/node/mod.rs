@@ -11,6 +11,7 @@
 //! what a leader does without being asked. `health` knows whether the node may serve.
 
 mod accounting;
+mod application;
 mod apply;
 mod callers;
 mod cold;
@@ -76,6 +77,7 @@ use leadership::Leadership;
 pub use news::News;
 use outputs::Outputs;
 use peers::Peers;
+use quorate_base::host::Hosted;
 pub use refuse::{Refused, was_not_proposed};
 use snapshots::Snapshots;
 use waiting::{Requester, Waiting};
@@ -97,6 +99,7 @@ pub struct Node {
     values: values::ValueAccounting,
     snapshots: Snapshots,
     peers: Peers,
+    upgrade: application::Upgrade,
     turn: Turn,
     health: Health,
     /// Tells new events from those that a restart repeats.
@@ -117,6 +120,20 @@ impl Node {
     /// [`poll_cold_work`](Self::poll_cold_work).
     #[must_use]
     pub fn start(
+        config: Config,
+        recovered: Recovered,
+        seed: u64,
+        now: Now,
+        checkpoint_bytes: Option<u64>,
+    ) -> Self {
+        Self::start_hosting(None, config, recovered, seed, now, checkpoint_bytes)
+    }
+
+    /// Like [`start`](Self::start), for a master that may have a user's [application](crate::application). The cluster
+    /// starts the application when all its members have it. From then on, a node without it stops.
+    #[must_use]
+    pub fn start_hosting(
+        application: Option<Hosted>,
         config: Config,
         recovered: Recovered,
         seed: u64,
@@ -174,6 +191,7 @@ impl Node {
             values: values::ValueAccounting::default(),
             snapshots: Snapshots::default(),
             peers: Peers::new(now.time),
+            upgrade: application::Upgrade::default(),
             turn: Turn::default(),
             health: Health::default(),
             news: News::new(held),
@@ -190,6 +208,10 @@ impl Node {
             node.stop_serving(message);
         }
         node.stops_at(node.state.feature_level());
+        node.state.host(application);
+        if let Some(why) = node.state.application_mismatch() {
+            node.stop_for_application(node.state.index(), why);
+        }
         let verdict = node.identity.decide();
         node.apply_verdict(verdict);
         node.tell_members();

@@ -25,6 +25,8 @@ pub(super) struct Peers {
     /// The newest feature level that each peer's program supports, as it said since this node started or last
     /// lost the connection.
     levels: BTreeMap<NodeId, u32>,
+    /// The application in each peer's program, as it said during the same period.
+    pub(super) applications: BTreeMap<NodeId, Option<v2::ApplicationVersion>>,
     /// When the next round of handshakes is due.
     hello_at: Time,
     /// When the last message came from the node that this one followed then.
@@ -33,7 +35,13 @@ pub(super) struct Peers {
 
 impl Peers {
     pub(super) const fn new(now: Time) -> Self {
-        Self { refusals: BTreeMap::new(), levels: BTreeMap::new(), hello_at: now, leader_heard_at: Time(0) }
+        Self {
+            refusals: BTreeMap::new(),
+            levels: BTreeMap::new(),
+            applications: BTreeMap::new(),
+            hello_at: now,
+            leader_heard_at: Time(0),
+        }
     }
 
     /// A new connection makes a handshake due, and the peer's earlier refusal obsolete.
@@ -65,6 +73,7 @@ impl Peers {
     /// For a peer that may come back with another binary.
     pub(super) fn forget_level(&mut self, peer: NodeId) {
         self.levels.remove(&peer);
+        self.applications.remove(&peer);
     }
 
     /// Makes a round of handshakes due by this time at the latest.
@@ -208,6 +217,7 @@ impl Node {
                     RefusalReason::Unspecified,
                 );
             }
+            v2::envelope::Body::ApplicationProbe(probe) => self.application_probed(&head, probe),
             other => unreachable!("the node does not handle {other:?}"),
         }
     }

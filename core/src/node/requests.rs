@@ -139,7 +139,10 @@ impl Node {
         self.check_unstored(&command)?;
         self.check_backlog(&command)?;
 
-        let command = self.prepare(request.map(|ticket| ticket.id), command)?;
+        let mut command = self.prepare(request.map(|ticket| ticket.id), command)?;
+        if matches!(command, LogCommand::CallApplication { .. }) {
+            self.try_application_call(&caller, &mut command)?;
+        }
         let is_unrepeatable = match &command {
             LogCommand::Keys { request, once } => !once && is_unrepeatable(request),
             other => matches!(other, LogCommand::PutBatch { .. }),
@@ -331,7 +334,12 @@ impl Node {
                 let reply = pb::ClientReply { index, body: None };
                 self.respond(requester, Response::new(reply, Answer::GetTicks(ticks).into()));
             }
+            Query::ApplicationStatus(_) => self.respond(requester, self.application_status()),
             query => {
+                if matches!(query, Query::QueryApplication(_)) {
+                    self.require_application()?;
+                }
+
                 let time =
                     self.lead.as_ref().map_or_else(|| self.state.time(), |lead| lead.time(self.now.time));
                 let Response { reply, tail } = self.state.query_as(&caller, query, time);

@@ -89,6 +89,11 @@ impl Node {
 
     /// Saves a snapshot if enough entries or bytes were applied since the last one, or if damage on the disk needs one.
     pub(super) fn save_if_due(&mut self) {
+        // The state of a node that has stopped may lack the effects of its last entry.
+        if self.health.is_stopped() {
+            return;
+        }
+
         let index = self.state.index();
         let entries = self.config.snapshot_entries;
         let many = entries > 0 && index.0.saturating_sub(self.snapshots.saved.0) >= entries;
@@ -296,12 +301,18 @@ impl Node {
     }
 
     /// Installs a leader's snapshot that was decoded; `None`: it is damaged.
-    pub(super) fn snapshot_loaded(&mut self, at: LogPosition, state: Option<Box<State>>) {
+    pub(super) fn snapshot_loaded(&mut self, at: LogPosition, mut state: Option<Box<State>>) {
         let whole = state.as_ref().is_some_and(|state| state.index() == at.index);
         if let Some(state) = &state
             && self.stops_at(state.feature_level())
         {
             return;
+        }
+        if let Some(state) = &mut state {
+            state.host(self.state.hosted().cloned());
+            if let Some(why) = state.application_mismatch() {
+                return self.stop_for_application(at.index, why);
+            }
         }
 
         let installed = self.raft.snapshot_loaded(at, whole);

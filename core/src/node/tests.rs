@@ -2,6 +2,7 @@
 
 mod agreement;
 mod api_v2;
+mod application;
 mod batch;
 mod channels;
 mod disk_space;

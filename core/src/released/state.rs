@@ -40,7 +40,7 @@ impl FullApplied {
         !self.released.touched.is_empty() || !self.touched_added.is_empty()
     }
 
-    fn narrow(ApplyOutcome { reply, touched, events }: ApplyOutcome) -> Self {
+    fn narrow(ApplyOutcome { reply, touched, events, .. }: ApplyOutcome) -> Self {
         let released = Applied { reply, touched: Vec::new(), trace: Vec::new() };
         let mut all = Self { released, events: Vec::new(), touched_added: Vec::new() };
 
@@ -63,7 +63,7 @@ impl FullApplied {
 impl From<Applied> for ApplyOutcome {
     fn from(Applied { reply, touched, trace }: Applied) -> Self {
         let events = trace.into_iter().map(ClusterEvent::from).collect();
-        Self { reply, touched: RecordKey::widen_all(&touched), events }
+        Self { reply, touched: RecordKey::widen_all(&touched), events, blocker: None }
     }
 }
 

@@ -16,6 +16,7 @@
 //! This file is the table of contents: the features, the kinds of records, and the areas that rights are granted to.
 
 mod access;
+mod application;
 mod boxed;
 mod catalog;
 mod cluster;
@@ -36,7 +37,10 @@ mod tests;
 mod txn;
 
 pub use crate::selector::label_filter;
-pub use access::{Access, NOBODY, ROOT};
+pub use access::{
+    Access, NOBODY, ROOT,
+    enrollment::{self, Enrollment},
+};
 pub(crate) use catalog::participant_removed;
 pub(crate) use feature::Timers;
 pub use jobs::{JobFacts, StopCause, TaskFacts};
@@ -78,7 +82,8 @@ use quorate_proto::{v1 as pb, v2};
 
 // Records get their revisions in the order in which features act, so old logs depend on it: add to the end.
 feature::features! {
-    Jobs: jobs, Migration: migration, Access: access, Keys: keys, Catalog: catalog, Cluster: cluster
+    Jobs: jobs, Migration: migration, Access: access, Keys: keys, Catalog: catalog, Cluster: cluster,
+    Application: application
 }
 
 // The name of a kind is in the keys of its records, and is never used again. A name that begins with `~` hides them from reads.
@@ -232,6 +237,18 @@ records::kinds! {
         ParticipantProfile(ParticipantId) = "participant-profiles": v2::ParticipantProfile;
         /// `reconciliation/`
         Reconciliation(()) = "reconciliation": v2::Reconciliation;
+        /// `application/<table>/<key>`
+        ApplicationRecord(String) = "application": application::Json;
+        /// `application-timers/<key>`
+        ApplicationTimer(String) = "application-timers": v2::ApplicationTimer;
+        /// `application-version/`
+        ApplicationVersion(()) = "application-version": v2::ApplicationVersion;
+        /// `~authorities/`
+        Authorities(()) = "~authorities": v2::Authorities;
+        /// `~join-tokens/<id>`
+        JoinToken(String) = "~join-tokens": v2::JoinToken;
+        /// `~nodes/<role>:<name>`
+        EnrolledNode(String) = "~nodes": v2::EnrolledNode;
     }
 }
 

@@ -26,6 +26,8 @@ pub(crate) struct Effects {
     pub(crate) events: Vec<ClusterEvent>,
     /// Records that their feature must look at again before the entry ends.
     dirty: BTreeSet<RecordId>,
+    /// See [`ApplyTxn::cannot_apply`].
+    pub(crate) blocker: Option<String>,
 }
 
 /// The state while one entry is applied. Nothing is rolled back, so a rule checks all it needs before it writes.
@@ -177,6 +179,11 @@ impl<T> ApplyTxn<'_, T> {
     /// Adds an event to the log that operators read.
     pub(crate) fn trace(&mut self, event: ClusterEvent) {
         self.effects.events.push(event);
+    }
+
+    /// Says why this program cannot apply the entry, although others can. The state must not be used afterwards.
+    pub(crate) fn cannot_apply(&mut self, why: String) {
+        self.effects.blocker = Some(why);
     }
 
     /// Assigns an id to an executor. The counter is in the header of snapshots, and not in a record.

@@ -76,6 +76,18 @@ groups:
           description: >-
             Check the follower's disk and network. See "A follower far behind" in docs/operations/recovery.md.
 
+      - alert: QuorateFollowerStalled
+        expr: >-
+          quorate_follower_lag_entries{job=~"quorate.*"} > 0
+          and changes(quorate_follower_synced_index{job=~"quorate.*"}[2m]) == 0
+        for: 3m
+        labels: { severity: warning }
+        annotations:
+          summary: "Member {{ $labels.node }} of {{ $labels.job }} has stopped syncing the log."
+          description: >-
+            Do not stop another master. Check the follower's process, disk and network. See "A slow disk" in
+            docs/operations/recovery.md.
+
       - alert: QuorateRequestsFail
         expr: rate(etcd_server_proposals_failed_total{job=~"quorate.*"}[5m]) / rate(quorate_requests_total{job=~"quorate.*"}[5m]) > 0.05
         for: 10m
@@ -168,6 +180,24 @@ groups:
             of the disk. This alert clears when the master restarts. See "Damage found while it runs" in
             docs/operations/recovery.md.
 
+      - alert: QuorateBackupFailing
+        expr: quorate_backup_failing{job=~"quorate.*"} == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "The scheduled backups of master {{ $labels.instance }} are failing."
+          description: >-
+            Run `quorate doctor` to see the error. See "Scheduled backups" in docs/operations/backups.md.
+
+      - alert: QuorateBackupOld
+        expr: time() - max by (job) (quorate_backup_timestamp_seconds{job=~"quorate.*"} != 0) > 8 * 86400
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "The last backup of {{ $labels.job }} is more than eight days old."
+          description: >-
+            Take a backup with `quorate snapshot save`, and find out why the regular backups have stopped.
+
   - name: quorate-jobs
     rules:
       - alert: QuorateExecutorsLost
@@ -190,9 +220,19 @@ groups:
             Find the executors with `quorate executor list`, and view their errors with `quorate executor show`. Check
             their free disk space and memory.
 
+      - alert: QuorateExecutorsUnreachable
+        expr: max by (job) (quorate_executors_unreachable{job=~"quorate.*"} and on (job, instance) etcd_server_is_leader{job=~"quorate.*"} == 1) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The leader of {{ $labels.job }} cannot connect to {{ $value }} executors."
+          description: >-
+            Tasks start late on these executors, and their output cannot be read. Run `quorate doctor` to find them, and
+            check their firewalls and certificates.
+
       - alert: QuorateTasksWait
         expr: >-
-          min by (job) (quorate_tasks{job=~"quorate.*", state="pending"}) > 0
+          max by (job) (quorate_tasks{job=~"quorate.*", state="pending"} and on (job, instance) etcd_server_is_leader{job=~"quorate.*"} == 1) > 0
           unless max by (job) (increase(quorate_events_total{job=~"quorate.*", event="task_placed"}[5m])) > 0
         for: 30m
         labels: { severity: warning }
@@ -202,11 +242,16 @@ groups:
             Compare the job's requirements in `quorate job show` with the free capacity in `quorate executor list`. Add
             or undrain executors.
 
+      # Only the leader's view counts, because a master that is cut off keeps reporting old values. If the scrape targets
+      # have a label `service`, as with the Prometheus Operator, Prometheus renames Quorate's label to `exported_service`.
       # The next two alerts use averages, because a crash-looping task is briefly healthy after each restart.
       - alert: QuorateServiceDown
         expr: >-
-          avg by (job, service) (avg_over_time(quorate_service_tasks_healthy{job=~"quorate.*"}[1m])) < 0.5
-          and max by (job, service) (quorate_service_tasks_wanted{job=~"quorate.*"}) > 0
+          max by (job, service) (label_replace(
+          avg_over_time(quorate_service_tasks_healthy{job=~"quorate.*"}[1m]) < 0.5
+          and quorate_service_tasks_wanted{job=~"quorate.*"} > 0
+          and on (job, instance) etcd_server_is_leader{job=~"quorate.*"} == 1,
+          "service", "$1", "exported_service", "(.+)"))
         for: 2m
         labels: { severity: critical }
         annotations:
@@ -217,8 +262,10 @@ groups:
 
       - alert: QuorateServiceDegraded
         expr: >-
-          max by (job, service) (quorate_service_tasks_wanted{job=~"quorate.*"})
-          - avg by (job, service) (avg_over_time(quorate_service_tasks_healthy{job=~"quorate.*"}[5m])) > 0.5
+          max by (job, service) (label_replace(
+          quorate_service_tasks_wanted{job=~"quorate.*"} - avg_over_time(quorate_service_tasks_healthy{job=~"quorate.*"}[5m]) > 0.5
+          and on (job, instance) etcd_server_is_leader{job=~"quorate.*"} == 1,
+          "service", "$1", "exported_service", "(.+)"))
         for: 15m
         labels: { severity: warning }
         annotations:
@@ -226,6 +273,16 @@ groups:
           description: >-
             Run `quorate job show` to see why the tasks are pending or failing. If the cluster lacks capacity, add or
             undrain executors.
+
+      - alert: QuorateServiceFailed
+        expr: max by (job) (quorate_services_failed{job=~"quorate.*"} and on (job, instance) etcd_server_is_leader{job=~"quorate.*"} == 1) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "A service in {{ $labels.job }} has exhausted its retries, and is no longer restarted."
+          description: >-
+            Find the service with `quorate job list`, and the cause with `quorate job show`. This alert clears when the
+            job is applied again or deleted.
 
       - alert: QuorateScheduleFailing
         expr: max by (job) (quorate_schedules_failing{job=~"quorate.*"}) > 0
@@ -304,7 +361,25 @@ groups:
           summary: "The {{ $labels.port }} certificate of {{ $labels.instance }}, or its CA, expires within 14 days."
           description: >-
             Renew the certificate, for example with `quorate certs issue`, and replace the files. No restart is needed.
-            Also check your executor and user certificates.
+            Also check your user certificates.
+
+      - alert: QuorateExecutorCertificateExpires
+        expr: min by (job) (quorate_executor_certificate_expiry_timestamp_seconds{job=~"quorate.*"} > 0) - time() < 14 * 86400
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The certificate of an executor in {{ $labels.job }} expires within 14 days."
+          description: >-
+            Run `quorate doctor` to find the executor. Renew its certificate, and replace the files.
+
+      - alert: QuorateRenewalOverdue
+        expr: max by (job) (quorate_certificate_renewals_overdue{job=~"quorate.*"} and on (job, instance) etcd_server_is_leader{job=~"quorate.*"} == 1) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} nodes of {{ $labels.job }} have not renewed their certificates in time."
+          description: >-
+            Find them with `quorate node list`. Start each node, or remove it with `quorate node remove`.
 
       - alert: QuorateCertificateNotLoaded
         expr: quorate_certificate_reload_failed{job=~"quorate.*"} == 1

@@ -84,7 +84,15 @@ impl World {
         master.run += 1;
         master.must_stop = false;
         let durable = master.disk.hard_state.term;
-        let node = Node::start(config(master.id, master.replaced), master.disk.recovered(), seed, now, None);
+        let application = self.is_hosting.then(crate::requests::application::hosted);
+        let node = Node::start_hosting(
+            application,
+            config(master.id, master.replaced),
+            master.disk.recovered(),
+            seed,
+            now,
+            None,
+        );
         assert!(self.hostile || node.raft().term() >= durable, "a node came up without its term");
         master.node = Some(node);
         self.oracle.restarted(id_of(index));

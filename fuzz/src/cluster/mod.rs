@@ -26,7 +26,7 @@ use quorate_core::{
     codec,
     command::LogProposal,
     level::SHIPPED_LEVEL,
-    state::{ApplyContext, State},
+    state::ApplyContext,
     types::{Index, NodeId, Now, RequestKey, Time},
 };
 use quorate_proto::{
@@ -54,6 +54,8 @@ mod mode {
     pub(super) const FROM_NOTHING: u8 = 4;
     /// At the end all faults stop, and the cluster must recover completely.
     pub(super) const HEAL: u8 = 8;
+    /// The masters have an application.
+    pub(super) const HOSTING: u8 = 16;
 }
 
 /// One-way links that are cut: from a master to a master, and from an executor to any master.
@@ -67,6 +69,7 @@ struct Cuts {
 #[derive(Clone, Debug)]
 pub(crate) struct World {
     hostile: bool,
+    is_hosting: bool,
     now: Now,
     masters: Vec<Master>,
     executors: Vec<Executor>,
@@ -108,10 +111,11 @@ pub(crate) fn run(bytes: &[u8]) -> World {
 
 /// A cluster that has a leader, and whose executors are registered.
 fn settled(mode: u8) -> &'static World {
-    static WORLDS: [OnceLock<World>; 2] = [OnceLock::new(), OnceLock::new()];
+    static WORLDS: [OnceLock<World>; 4] = [const { OnceLock::new() }; 4];
     let two = usize::from(mode & mode::TWO_EXECUTORS != 0);
-    WORLDS[two].get_or_init(|| {
-        let mut world = World::new(two + 1);
+    let is_hosting = mode & mode::HOSTING != 0;
+    WORLDS[two + 2 * usize::from(is_hosting)].get_or_init(|| {
+        let mut world = World::new(two + 1, is_hosting);
         for _ in 0..60 {
             world.pass();
         }
@@ -124,7 +128,7 @@ fn settled(mode: u8) -> &'static World {
 
 /// A master of a cluster with a leader: the leader, a follower, or a master that has just started.
 pub(crate) fn example_master(kind: usize) -> Node {
-    let fresh = World::new(0);
+    let fresh = World::new(0, false);
     let (world, leads) = match kind % MASTERS {
         0 => (&fresh, None),
         kind => (settled(0), Some(kind == 1)),
@@ -137,7 +141,7 @@ pub(crate) fn example_master(kind: usize) -> Node {
 impl World {
     fn start(mode: u8) -> Self {
         let mut world = if mode & mode::FROM_NOTHING != 0 {
-            Self::new(1 + usize::from(mode & mode::TWO_EXECUTORS != 0))
+            Self::new(1 + usize::from(mode & mode::TWO_EXECUTORS != 0), mode & mode::HOSTING != 0)
         } else {
             settled(mode).clone()
         };
@@ -145,10 +149,11 @@ impl World {
         world
     }
 
-    fn new(executors: usize) -> Self {
+    fn new(executors: usize, is_hosting: bool) -> Self {
         let now = Now { time: Time(1_000_000_000), wall_ms: 1_000 };
         let mut world = Self {
             hostile: false,
+            is_hosting,
             now,
             masters: (0..MASTERS).map(Master::new).collect(),
             executors: Vec::new(),
@@ -173,7 +178,7 @@ impl World {
 
     /// The committed proposals that were not refused.
     pub(crate) fn applied(&self) -> Vec<LogProposal> {
-        let mut state = State::default();
+        let mut state = crate::requests::application::hosting_state();
         let mut applied = Vec::new();
 
         // The first entry of a term is empty.

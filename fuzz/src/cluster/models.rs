@@ -47,7 +47,7 @@ impl Observer {
         let mut models = Models::new(settings);
         let always = Observation::Fault { scope: Scope::Cluster, from: Time(0), until: Time::FAR };
         models.observe(Time(0), &mut PanicIfBroken, always);
-        Self { models, state: State::default() }
+        Self { models, state: crate::requests::application::hosting_state() }
     }
 }
 

@@ -17,10 +17,12 @@ const STORIES: [(&str, &str); 16] = [
         close-session:1 open-session hold-level:6 set-level:2 hold-level set-level expire"),
     ("members", "update-member prefer add-member promote:3 remove-member:3 +wait replace-member:1 +wait +replace \
         know-member:1 promote:1 list-members transfer:1"),
-    ("joint-change", "&demote-two demote:2 +wait leave-joint refuse-change promote promote:1 demote:1"),
+    ("joint-change", "&demote-two demote:2 +wait leave-joint refuse-change promote promote:1 demote:1 \
+        enroll enroll:1 enroll:2 enroll:6 enroll:7 enroll:3 enroll:4"),
     ("etcd", "import limit-keys grant-lease grant-lease:4 txn:12 txn-once txn-if txn-nested keep-lease keep-lease:1 renew-leases:1 \
         put-batch read-lease revoke-lease:1 compact:3 free-compacted quota-alarm name-member txn renew-early +wait expire-keys compact-keys:6"),
-    ("logins", "add-user add-user:1 add-role add-role:1 grant-role grant-role:3 grant:1 revoke:1 set-password:1 revoke-role:3 limit \
+    ("application-and-logins", "start-application call-application query-application call-application:4 +wait fire-timers \
+        add-user add-user:1 add-role add-role:1 grant-role grant-role:3 grant:1 revoke:1 set-password:1 revoke-role:3 limit \
         end-login note-backup audit-keys delete-role:1 delete-user:1 enable-logins @open-session @put @disable-logins"),
     ("executors", "register register:1 submit:1 refuse-attempt report get-job drain cancel +wait force-cancel +wait forget \
         submit +end report:1 delete-job list-executors remove-executor:1 deregister +shutdown"),
@@ -51,16 +53,25 @@ const STORIES: [(&str, &str); 16] = [
 
 /// The stories as inputs of `command`, where requests are applied at once, and masters do only what a story says.
 pub(crate) fn of_command() -> Vec<Seed> {
-    seeds(CHOSEN, |name, variant| match OF_MASTERS.iter().position(|(known, _)| *known == name) {
-        Some(place) => [&[step::PROPOSE, place as u8][..], &variant].concat(),
-        None if name == "+wait" || name == "+clock" => vec![step::WAIT, 0],
-        None => request(name, variant).map(|bytes| [&[step::ASK][..], &bytes].concat()).unwrap_or_default(),
-    })
+    seeds(
+        |_| CHOSEN,
+        |name, variant| match OF_MASTERS.iter().position(|(known, _)| *known == name) {
+            Some(place) => [&[step::PROPOSE, place as u8][..], &variant].concat(),
+            None if name == "+wait" || name == "+clock" => vec![step::WAIT, 0],
+            None => {
+                request(name, variant).map(|bytes| [&[step::ASK][..], &bytes].concat()).unwrap_or_default()
+            }
+        },
+    )
 }
 
 /// The stories as inputs of `cluster`, where masters propose their commands by themselves.
 pub(crate) fn of_cluster() -> Vec<Seed> {
-    seeds(choice::WITH_TWO_EXECUTORS, |name, variant| match name {
+    let mode = |story: &str| {
+        choice::WITH_TWO_EXECUTORS | if story.contains("start-application") { choice::HOSTING } else { 0 }
+    };
+
+    seeds(mode, |name, variant| match name {
         "+wait" => [&choice::WALL_CLOCK[..], &choice::PASS.repeat(8)].concat(),
         "+clock" => choice::WALL_CLOCK.to_vec(),
         "+end" => [&choice::END[..], &choice::PASS].concat(),
@@ -76,7 +87,7 @@ pub(crate) fn of_cluster() -> Vec<Seed> {
     })
 }
 
-fn seeds(first: u8, bytes_of: impl Fn(&str, [u8; 2]) -> Vec<u8>) -> Vec<Seed> {
+fn seeds(first: impl Fn(&str) -> u8, bytes_of: impl Fn(&str, [u8; 2]) -> Vec<u8>) -> Vec<Seed> {
     let word = |word: &str| {
         let (name, variant) = word.split_once(':').unwrap_or((word, "0"));
         bytes_of(name, variant.parse::<u16>().expect("a variant is a number").to_le_bytes())
@@ -84,7 +95,7 @@ fn seeds(first: u8, bytes_of: impl Fn(&str, [u8; 2]) -> Vec<u8>) -> Vec<Seed> {
     let seed = |(name, story): (&str, &str)| {
         let every = (0..requests::schema::count()).map(|variant| format!("from-schema:{variant}"));
         let story = story.replace("+every-request", &Vec::from_iter(every).join(" "));
-        let bytes = [first].into_iter().chain(story.split(' ').flat_map(word));
+        let bytes = [first(&story)].into_iter().chain(story.split(' ').flat_map(word));
         (format!("story-{name}"), bytes.collect())
     };
     STORIES.map(seed).into()

@@ -2,9 +2,11 @@
 //!
 //! A request takes four bytes: its kind, two for its [`Variant`], and one for its caller and for whether a byte of it is damaged.
 
+pub(crate) mod application;
 mod catalog;
 mod cluster;
 mod definitions;
+mod enrollment;
 mod jobs;
 mod keys;
 mod orders;
@@ -30,7 +32,7 @@ type KindV2 = (&'static str, fn(&State, &mut Variant) -> v2::Request);
 
 // A byte of an input chooses a kind by its place in these lists, so the corpus depends on their order.
 const FEATURES: [&[Kind]; 5] = [cluster::KINDS, keys::KINDS, jobs::KINDS, catalog::KINDS, sources::KINDS];
-const FEATURES_V2: [&[KindV2]; 7] = [
+const FEATURES_V2: [&[KindV2]; 9] = [
     definitions::KINDS,
     orders::KINDS,
     definitions::CONTAINER_KINDS,
@@ -38,6 +40,8 @@ const FEATURES_V2: [&[KindV2]; 7] = [
     upkeep::KINDS,
     schema::KINDS,
     volumes::KINDS,
+    application::KINDS,
+    enrollment::KINDS,
 ];
 
 const USERS: [&str; 2] = [ROOT, "ann"];

@@ -5,6 +5,11 @@
 pub enum Connector {}
 
 impl Connector {
+    #[doc(hidden)]
+    pub fn certificate_at(&self, _: &str) -> core::future::Ready<Result<(String, u64), String>> {
+        match *self {}
+    }
+
     pub(crate) fn renewal(&self) -> impl Future<Output = ()> + use<> {
         core::future::pending()
     }

@@ -371,7 +371,7 @@ fn peer_lane(envelope: &pb::Envelope) -> InputLane {
 fn v2_peer_lane(envelope: &v2::Envelope) -> InputLane {
     use v2::envelope::Body;
     match &envelope.body {
-        Some(Body::History(_)) => InputLane::Control,
+        Some(Body::History(_) | Body::ApplicationProbe(_)) => InputLane::Control,
         Some(Body::Forward(forward)) => forward.request.as_ref().map_or(InputLane::Request, v2_lane),
         Some(Body::ForwardReply(forward)) => {
             reply_lane(forward.reply.as_ref().and_then(|it| it.released.as_ref()))

@@ -11,6 +11,7 @@ use crate::{
 };
 use quorate_core::{
     Node,
+    doctor::ExecutorEvidence,
     state::{Access, Stats},
     types::NodeId,
     watch::{StreamId, Watches},
@@ -63,6 +64,7 @@ pub(crate) struct Gauges {
     /// How many segments lack copies, and how many are garbage.
     pub(crate) unsettled_segments: (usize, usize),
     pub(crate) unserved_segments: u64,
+    pub(crate) application: Option<v2::ApplicationStatus>,
     pub(crate) committed: u64,
     pub(crate) pending: u64,
     pub(crate) log_bytes: u64,
@@ -210,6 +212,12 @@ pub(crate) struct View {
     pub(crate) applied: watch::Sender<u64>,
     pub(crate) watching: Mutex<Watching>,
     pub(crate) troubles: Mutex<DiskTroubles>,
+    /// When an examination last wrote an entry.
+    pub(crate) last_probe: Mutex<Option<Instant>>,
+    /// At a leader: when it last called each executor for an examination, and with what result.
+    pub(crate) executor_calls: Mutex<BTreeMap<u64, (Instant, ExecutorEvidence)>>,
+    /// Set if this master takes scheduled backups.
+    pub(crate) backup_schedule: Mutex<Option<v2::BackupSchedule>>,
     /// Set if this master runs in the place of an etcd, and so gives no right that etcd refuses.
     pub(crate) is_as_etcd: OnceLock<()>,
     /// Set if the node saves checkpoints. Weak, so that no handle keeps the data directory open.
@@ -256,6 +264,7 @@ impl View {
             gauges.failing_schedules = state.failing_schedules();
             gauges.unsettled_segments = state.unsettled_segments();
             gauges.unserved_segments = state.unserved_segments();
+            gauges.application = state.application().map(|_| state.application_status());
             drop(gauges);
 
             let Watching { watches, wakers } = &mut *lock(&self.watching);

@@ -1,11 +1,14 @@
 //! Counters of what a node has done since it started, for its status and its metrics.
 
-use crate::shared::rt::{self, Duration, Instant, lock};
+use crate::shared::{
+    limits::ACTIVITY_SAMPLES,
+    rt::{self, Duration, Instant, lock},
+};
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use quorate_core::{trace::ClusterEvent, types::NodeId};
-use quorate_proto::v1 as pb;
+use quorate_proto::{message, v1 as pb, v2};
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, VecDeque},
     sync::{
         Mutex,
         atomic::{AtomicU64, Ordering::Relaxed},
@@ -36,6 +39,10 @@ pub(crate) struct WorkDone {
     peer_batches: AtomicU64,
     peer_messages: AtomicU64,
     answers: AtomicU64,
+    timed_requests: AtomicU64,
+    request_us: AtomicU64,
+    /// The counters at recent moments, oldest first.
+    samples: Mutex<VecDeque<(Instant, v2::ActivitySample)>>,
     /// How many of the answers were refusals, by code.
     pub(crate) refusals: Mutex<BTreeMap<pb::RefusalCode, u64>>,
     pub(crate) peers: Mutex<BTreeMap<NodeId, PeerTraffic>>,
@@ -61,6 +68,9 @@ impl Default for WorkDone {
             peer_batches: zero(),
             peer_messages: zero(),
             answers: zero(),
+            timed_requests: zero(),
+            request_us: zero(),
+            samples: Mutex::default(),
             refusals: Mutex::default(),
             peers: Mutex::default(),
             events: Default::default(),
@@ -98,6 +108,38 @@ impl WorkDone {
     /// Records how long a request on a stream waited for its answer.
     pub(crate) fn streamed(&self, after: Duration) {
         self.request_seconds.observe(after.as_secs_f64());
+        self.timed(after);
+    }
+
+    /// Adds the latency of a request of any API to the samples.
+    pub(crate) fn timed(&self, after: Duration) {
+        self.timed_requests.fetch_add(1, Relaxed);
+        self.request_us.fetch_add(micros(after), Relaxed);
+    }
+
+    /// Remembers the present counters, and forgets the oldest ones.
+    pub(crate) fn sample(&self) {
+        let sample = message!(v2::ActivitySample {
+            requests: self.answers.load(Relaxed),
+            timed_requests: self.timed_requests.load(Relaxed),
+            request_us: self.request_us.load(Relaxed),
+            syncs: self.syncs.load(Relaxed),
+            sync_us: self.sync_us.load(Relaxed)
+        });
+
+        let mut samples = lock(&self.samples);
+        samples.push_back((Instant::now(), sample));
+        if samples.len() > ACTIVITY_SAMPLES {
+            samples.pop_front();
+        }
+    }
+
+    pub(crate) fn samples(&self) -> Vec<v2::ActivitySample> {
+        let with_age = |&(at, mut sample): &(Instant, v2::ActivitySample)| {
+            sample.age_ms = micros(at.elapsed()) / 1_000;
+            sample
+        };
+        lock(&self.samples).iter().map(with_age).collect()
     }
 
     /// Counts an event, if it is one of [`WorkDone::EVENTS`].

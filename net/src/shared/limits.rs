@@ -378,3 +378,20 @@ pub(crate) const METRIC_SERVICES: usize = 1_000;
 pub(crate) const METRICS_STATE_WAIT: Duration = Duration::from_millis(500);
 /// The largest put of etcd's API that shares an entry with others, in bytes.
 pub(crate) const BATCHED_PUT_BYTES: usize = 8 * 1024;
+
+/// How long `doctor` waits for the masters to sync a recent log entry.
+pub const DOCTOR_SYNC: Duration = Duration::from_secs(2);
+/// How often it looks whether they have.
+pub const DOCTOR_POLL: Duration = Duration::from_millis(10);
+/// How long a master waits for the leader's examination.
+pub const DOCTOR_FORWARD: Duration = Duration::from_secs(3);
+/// Minimum time between two log entries that `doctor` writes, and between two of its calls to a healthy executor.
+pub const DOCTOR_PROBE_PERIOD: Duration = Duration::from_secs(3);
+/// Maximum number of executors that the leader calls for one examination.
+pub const DOCTOR_EXECUTORS: usize = 128;
+/// How often the leader calls that many executors by itself.
+pub const EXECUTOR_CHECK_PERIOD: Duration = Duration::from_secs(30);
+/// The number of samples that a master keeps for the dashboard's charts.
+pub const ACTIVITY_SAMPLES: usize = 181;
+/// The default lifetime of a join token.
+pub const JOIN_TOKEN_LIFETIME: Duration = Duration::from_hours(24);

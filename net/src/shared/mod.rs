@@ -1,5 +1,6 @@
 //! What more than one program builds on. Nothing here knows a master, an executor or a worker.
 
+pub mod issuing;
 pub mod limits;
 pub(crate) mod listener;
 pub(crate) mod problem_log;

@@ -49,6 +49,10 @@ impl Admitted {
         match self.tls {}
     }
 
+    pub(crate) const fn public_key(&self) -> Vec<u8> {
+        match self.tls {}
+    }
+
     pub(crate) const fn check(&mut self) -> io::Result<()> {
         match self.tls {}
     }

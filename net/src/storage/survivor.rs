@@ -12,6 +12,7 @@ use super::{
     recovery::Torn,
     snapshots::SnapshotStore,
 };
+use quorate_application::Hosted;
 use quorate_core::{
     codec,
     command::LogCommand,
@@ -70,6 +71,14 @@ pub enum SurvivorError {
     Inherit(#[from] InheritError),
 }
 
+static APPLICATION: std::sync::OnceLock<Hosted> = std::sync::OnceLock::new();
+
+/// Sets the application with which this process applies the logs that it examines. Only the first call has an effect.
+#[doc(hidden)]
+pub fn examine_with(application: Hosted) {
+    APPLICATION.get_or_init(|| application);
+}
+
 /// Reads everything in a directory, as a start does, and applies its whole log. Changes nothing.
 ///
 /// # Errors
@@ -119,7 +128,8 @@ pub(super) fn examine_before(
         entries: content.entries.into(),
         snapshot: snapshot.map(|(at, state)| Snapshot { at, state }),
     };
-    let held = state::RecoverySource::of((identity.cluster, identity.node, identity.storage), recovered)
+    let ids = (identity.cluster, identity.node, identity.storage);
+    let held = state::RecoverySource::hosting(APPLICATION.get().cloned(), ids, recovered)
         .map_err(|(index, error)| SurvivorError::Entry { index, what: error.to_string() })?;
 
     let lineage = ClusterOrigin::load(&*disk)?;

@@ -4,11 +4,12 @@ mod host;
 
 use crate::{
     Client, ClientOptions,
-    master::server::{NodeParts, RunningNode, ScrubOptions, ServerError, start_node},
+    master::server::{NodeParts, RunningNode, ScrubOptions, Security, ServerError, start_node_hosting},
     shared::rt::{self, Duration, Instant, Listener},
     storage::{Disk, Identity, MemoryDisk, SpaceLimits, Storage, StorageOptions},
 };
 use host::Host;
+use quorate_application::{Application, Hosted};
 use quorate_core::{
     Config,
     contract::{ConfigError, FlowControl, LeaseTimes, LogBytes, MemberAddress, Timing},
@@ -58,6 +59,7 @@ struct Master {
     config: Config,
     address: MemberAddress,
     disk: Arc<MemoryDisk>,
+    application: Option<Hosted>,
     /// `None`: it was killed.
     running: Option<RunningNode>,
 }
@@ -68,6 +70,7 @@ struct Master {
 pub struct TestClusterBuilder {
     size: usize,
     config: Config,
+    application: Option<Hosted>,
 }
 
 impl TestClusterBuilder {
@@ -75,6 +78,12 @@ impl TestClusterBuilder {
     /// the members afterwards.
     pub fn configure(mut self, change: impl FnOnce(&mut Config)) -> Self {
         change(&mut self.config);
+        self
+    }
+
+    /// Has all masters host your own state machine.
+    pub fn application<A: Application>(mut self) -> Self {
+        self.application = Some(quorate_application::hosted::<A>());
         self
     }
 
@@ -98,7 +107,11 @@ impl TestClusterBuilder {
         let shared = Config { cluster: ClusterId(rt::random().max(1)), members, ..self.config };
         let masters = shared.members.iter().map(|(node, address)| {
             let config = Config { node: *node, storage: StorageId(node.0), ..shared.clone() };
-            (node.0, Master { config, address: address.clone(), disk: Arc::default(), running: None })
+            let application = self.application.clone();
+            (
+                node.0,
+                Master { config, address: address.clone(), disk: Arc::default(), application, running: None },
+            )
         });
 
         let mut cluster = TestCluster { masters: masters.collect(), isolated: BTreeSet::new(), host };
@@ -136,7 +149,7 @@ impl TestCluster {
             flow: FlowControl::default(),
             level: FEATURE_LEVEL,
         };
-        TestClusterBuilder { size, config }
+        TestClusterBuilder { size, config, application: None }
     }
 
     /// The numbers of all masters, including those that were killed.
@@ -204,11 +217,24 @@ impl TestCluster {
         self.kill(id).await;
 
         let unreachable = self.apart_from(id);
-        let Master { config, address, disk, .. } = self.master(id);
-        let starting = start_master(config.clone(), address.clone(), disk.clone(), unreachable);
+        let Master { config, address, disk, application, .. } = self.master(id);
+        let starting =
+            start_master(config.clone(), address.clone(), disk.clone(), application.clone(), unreachable);
         let node = self.host.run(Box::pin(starting)).await?;
         self.master(id).running = Some(node);
         Ok(())
+    }
+
+    /// [Restarts](Self::restart) a master with another version of the application, as in a rolling upgrade.
+    ///
+    /// # Errors
+    /// The system has no port or thread left.
+    ///
+    /// # Panics
+    /// If there is no such master.
+    pub async fn restart_with<A: Application>(&mut self, id: u64) -> Result<(), ServerError> {
+        self.master(id).application = Some(quorate_application::hosted::<A>());
+        self.restart(id).await
     }
 
     /// Separates these masters from the others, in place of any earlier partition. Raft's messages and forwarded requests
@@ -252,6 +278,7 @@ async fn start_master(
     config: Config,
     address: MemberAddress,
     disk: Arc<dyn Disk>,
+    application: Option<Hosted>,
     unreachable: BTreeSet<NodeId>,
 ) -> Result<RunningNode, ServerError> {
     let MemberAddress { peer, client } = address;
@@ -263,7 +290,7 @@ async fn start_master(
     let (mut log, recovered) = Storage::open(Arc::clone(&disk), identity, options)?;
     let snapshots = log.snapshots();
 
-    let mut node = start_node(NodeParts {
+    let parts = NodeParts {
         config,
         recovered,
         seed: rt::random(),
@@ -273,7 +300,8 @@ async fn start_master(
         peer_listener,
         client_listener,
         tape: None,
-    })?;
+    };
+    let mut node = start_node_hosting(application, None, parts, Security::default())?;
     node.handle().directory().drop_messages_to(unreachable);
     node.look_after(disk, SpaceLimits::default(), snapshots, ScrubOptions::default())?;
     Ok(node)

@@ -48,7 +48,7 @@ impl Reply {
     }
 }
 
-// The build script writes the same for each request whose service method returns `Done`. These two have no method.
+// The build script writes the same for each request whose service method returns `Done`. These have no method.
 impl CallV2 for v2::NoteBackupRequest {
     type Reply = v2::Done;
 
@@ -58,6 +58,14 @@ impl CallV2 for v2::NoteBackupRequest {
 }
 
 impl CallV2 for v2::EndLoginRequest {
+    type Reply = v2::Done;
+
+    fn reply(reply: Reply) -> Option<v2::Done> {
+        reply.into_done()
+    }
+}
+
+impl CallV2 for v2::ChangeEnrollmentRequest {
     type Reply = v2::Done;
 
     fn reply(reply: Reply) -> Option<v2::Done> {

@@ -3,6 +3,7 @@
 //! The services, the client library, the simulator and the fuzz targets use it. The list is closed: a new request is a
 //! [`v2::Request`](crate::v2::Request).
 
+mod application;
 mod catalog;
 mod fallback;
 mod replies;

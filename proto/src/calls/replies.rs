@@ -45,12 +45,14 @@ impl v2::ReplyTail {
             executor_orders,
             identity,
             volumes,
+            application,
         } = self;
         let of_jobs = jobs.is_empty() && wanted.is_none() && attempts.is_empty() && images.is_empty();
         let of_services = health.is_empty() && measured.is_none() && failed_stand_in.is_none();
         let of_history = lost.is_empty() && version.is_none();
         let of_executors = executor_orders.is_none() && identity.is_none() && volumes.is_none();
-        let of_others = progress.is_empty() && orders.is_empty() && catalog.is_none();
+        let of_others =
+            progress.is_empty() && orders.is_empty() && catalog.is_none() && application.is_none();
         of_jobs && of_services && of_history && of_executors && of_others
     }
 

@@ -4,8 +4,10 @@
 //! * [`event`], [`queue`], [`endpoint`]: events, the queue that orders them, and the addresses of machines.
 //! * [`wire`], [`schema`], [`v1_form`]: the encoding of messages, their fields, and their equivalents in `quorate.v1`.
 //! * [`fixtures`], [`etcd_keys`]: test data on which plans, workloads and oracles must agree.
+//! * [`application`]: a user's own state machine with its workload, as one run sees them.
 //! * [`arguments`], [`panics`]: parsing of seed ranges and durations, and capture of panic messages.
 
+pub(crate) mod application;
 pub mod arguments;
 pub(crate) mod endpoint;
 pub(crate) mod etcd_keys;

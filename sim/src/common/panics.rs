@@ -1,19 +1,42 @@
 //! Captures panic messages, so that a panic can be reported as an invariant violation.
 
-use std::{any::Any, cell::RefCell};
+use std::{
+    any::Any,
+    cell::{Cell, RefCell},
+    sync::Once,
+};
 
 thread_local! {
     static PANIC: RefCell<Option<String>> = const { RefCell::new(None) };
+    static IS_SILENT: Cell<bool> = const { Cell::new(false) };
 }
 
 /// Stores the text and place of panics instead of printing them, because a panic is reported as a violation.
 pub fn keep_panics() {
-    std::panic::set_hook(Box::new(|panic| {
-        let text = panic.to_string();
-        PANIC.with(|kept| {
-            kept.borrow_mut().get_or_insert(text);
-        });
-    }));
+    std::panic::set_hook(Box::new(keep));
+}
+
+fn keep(panic: &std::panic::PanicHookInfo<'_>) {
+    let text = panic.to_string();
+    PANIC.with(|kept| {
+        kept.borrow_mut().get_or_insert(text);
+    });
+}
+
+/// Like [`keep_panics`], but only for the panics that `work` catches itself. Other tests of the process still print theirs.
+pub(crate) fn silently<T>(work: impl FnOnce() -> T) -> T {
+    static HOOK: Once = Once::new();
+    HOOK.call_once(|| {
+        let earlier = std::panic::take_hook();
+        std::panic::set_hook(Box::new(
+            move |panic| if IS_SILENT.get() { keep(panic) } else { earlier(panic) },
+        ));
+    });
+
+    let was_silent = IS_SILENT.replace(true);
+    let result = work();
+    IS_SILENT.set(was_silent);
+    result
 }
 
 /// The first panic of this thread since the last call.

@@ -94,6 +94,7 @@ pub(crate) fn of_envelope(envelope: &v2::Envelope) -> pb::Envelope {
         }),
         // It promises nothing. A fence that follows from it is judged as any other loss of the vote.
         Some(v2::envelope::Body::History(_)) => return envelope.head.clone().unwrap_or_default(),
+        Some(v2::envelope::Body::ApplicationProbe(_)) => return envelope.head.clone().unwrap_or_default(),
         other => unreachable!("no oracle knows the message {other:?}"),
     };
     pb::Envelope { body: Some(body), ..envelope.head.clone().unwrap_or_default() }

@@ -133,6 +133,7 @@ mod tests {
             "point",
             "channel",
             "replica",
+            "application",
         ];
         let mut texts = BTreeSet::new();
         for text in all() {

@@ -103,6 +103,7 @@ pub(crate) fn needs_confirmation(request: RequestView<'_>) -> bool {
                     | AskV2::ListQueryNodes(_)
                     | AskV2::GetRoutes(_)
                     | AskV2::ListGarbage(_)
+                    | AskV2::QueryApplication(_)
             )
         )
 }

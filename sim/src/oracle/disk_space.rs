@@ -214,6 +214,7 @@ fn takes_room(command: &LogCommand) -> bool {
         | LogCommand::CompareAndSet { .. }
         | LogCommand::SubmitJob { .. }
         | LogCommand::ApplyJob { .. }
+        | LogCommand::CallApplication { .. }
         | LogCommand::Skip { .. } => true,
         LogCommand::CatalogV2 { request, .. } => {
             use quorate_proto::v2::request::Body::{Load, RegisterSegment};

@@ -57,6 +57,14 @@ impl Fleet {
                 }
             }
         }
+        // The report that sets an executor aside may be about a task that was being stopped, and then leaves no trace in it.
+        for event in &applied.events {
+            if let ClusterEvent::ExecutorAside { executor: id, .. } = event
+                && let Some(executor) = state.executor(*id)
+            {
+                self.unable.insert(*id, (state.time().0, executor.unable));
+            }
+        }
         if state.feature_level() >= V2_LEVEL {
             self.losses_listed(ledger, state, applied);
         }

@@ -12,6 +12,7 @@ use pb::{JobState, Overlap, client_reply::Body, client_request::Body as Ask};
 use quorate_core::{
     command::LogCommand,
     level::{EXTENDED_LEVEL, V2_LEVEL},
+    offer,
     state::{ApplyOutcome, RecordId, State},
     types::{AttemptId, Epoch, ExecutorId, Index, JobId},
 };
@@ -47,6 +48,8 @@ pub struct Launches {
     placed: BTreeMap<AttemptId, Arc<Template>>,
     /// The attempts that this cluster has placed since it last reached the feature level that reserves ports.
     with_reserved_ports: BTreeSet<AttemptId>,
+    /// The attempts whose executors have said in their labels that they read the extension of a specification.
+    with_extension_reader: BTreeSet<AttemptId>,
     /// The executors that have said in a heartbeat that they read tails.
     tail_readers: BTreeSet<ExecutorId>,
 }
@@ -329,6 +332,11 @@ impl Launches {
         if let Some(executor) = state.executor(ExecutorId(task.executor)) {
             let reads_tails = self.tail_readers.contains(&ExecutorId(executor.id));
             template.check_machine(ledger, &attempt, Machine { labels: &executor.labels, reads_tails });
+            if executor.label(offer::DELAYS_STOPS).is_some() {
+                self.with_extension_reader.insert(attempt.clone());
+            } else {
+                self.with_extension_reader.remove(&attempt);
+            }
         }
 
         let is_open = |step: &&String| job(state, step).is_some_and(|it| it.state() != JobState::Finished);
@@ -394,6 +402,13 @@ impl Launches {
         template.check_specification(ledger, attempt, started);
 
         let extension = template.specification.options().extension();
+        if self.with_extension_reader.contains(attempt) {
+            let is_marked = started.options().extension().system;
+            ledger.check(Invariant::RunsAsSent, is_marked == extension.system, || {
+                format!("{attempt} has {extension:?}, and its executor is told `system: {is_marked}`")
+            });
+        }
+
         let has_port = |port: &pb::Port| {
             let mut inner = extension.container.iter().flat_map(|container| &container.ports);
             let port = inner.find(|it| it.name == port.name).unwrap_or(port);

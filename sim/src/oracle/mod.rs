@@ -6,6 +6,7 @@
 mod admission;
 pub mod agent_rules;
 pub mod answers;
+mod application;
 pub(crate) mod availability;
 mod barriers;
 pub mod contact;

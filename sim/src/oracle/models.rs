@@ -110,6 +110,7 @@ impl Reference {
     }
 
     pub(crate) fn check_deadlines(&mut self, ledger: &mut Ledger) {
+        self.report_application(ledger);
         if let Some(models) = &mut self.models {
             models.advance(Time(ledger.time), ledger);
         }

@@ -8,8 +8,12 @@ use super::{
     keys::Keys, launches::Launches, members::Roster, reading::is_denial, rights::Rights, segments::Segments,
     stamps::Stamps, unrepeated::Unrepeated,
 };
-use crate::{common::v1_form, machines::master::Master};
+use crate::{
+    common::{application::Session, v1_form},
+    machines::master::Master,
+};
 use bytes::Bytes;
+use quorate_application::Hosted;
 use quorate_core::{
     codec,
     command::{Expected, LogCommand, LogProposal, RequestId},
@@ -110,6 +114,8 @@ pub struct Reference {
     pub(super) rights: Rights,
     /// The black-box models. A recovered cluster has none, because it has lost a part of its history.
     pub(super) models: Option<Box<Models>>,
+    /// The run's application with its workload, if it has one.
+    pub(crate) application: Option<Session>,
     segments: Segments,
     members: Roster,
     /// Proposals of the newest leader in a row that changed nothing, by what they are for.
@@ -147,6 +153,7 @@ impl Default for Reference {
             etcd: Keys::default(),
             rights: Rights::default(),
             models: None,
+            application: None,
             segments: Segments::default(),
             members: Roster::default(),
             idle: BTreeMap::new(),
@@ -208,7 +215,13 @@ impl Reference {
     /// Applies a whole log from its first entry on, without checking rules.
     #[must_use]
     pub fn of(log: &[Entry]) -> Self {
+        Self::of_hosting(log, None)
+    }
+
+    /// Like [`of`](Self::of), for a log with the entries of an application. Its workload is not told of them.
+    pub(crate) fn of_hosting(log: &[Entry], application: Option<Hosted>) -> Self {
         let mut reference = Self::default();
+        reference.state.host(application);
         let mut ledger = Ledger::default();
         for entry in log {
             reference.apply(&mut ledger, entry, None);
@@ -282,6 +295,7 @@ impl Reference {
         ledger.check(Invariant::Tables, checked.is_ok(), || {
             format!("after entry {}: {checked:?}", entry.index)
         });
+        self.check_application(ledger, &proposal.command, &applied);
         self.check_entry(ledger, entry, &proposal, applied);
     }
 

@@ -73,6 +73,10 @@ pub(crate) enum ActionKind {
     Decay { master: u8, luck: u32 },
     /// On the stack level, a client compacts the keys, and defragments a master.
     Defragment { client: u8, master: u8 },
+    /// A client takes a turn in the workload of the application. The masters of a plan with this action host one.
+    UseApplication { client: u8, luck: u32 },
+    /// Until this action, a master starts with the previous version of the application.
+    UpgradeApplication { master: u8 },
     /// Does nothing to a master. Tests follow it through the simulator.
     #[cfg(test)]
     Idle { master: u8 },
@@ -197,7 +201,7 @@ pub(crate) enum RareRequest {
     Catalog,
     /// Create a source that is a database.
     Source,
-    /// Limit a user, or audit keys.
+    /// Limit a user, or audit keys. Then log a user out, or change the CA, a join token or an enrolled node.
     Users,
     /// Raise an alarm about a master that is no member.
     StaleAlarm,
@@ -253,6 +257,8 @@ impl ActionKind {
             Self::LoseLeader { .. } => "lose_leader",
             Self::Decay { .. } => "decay",
             Self::Defragment { .. } => "defragment",
+            Self::UseApplication { .. } => "use_application",
+            Self::UpgradeApplication { .. } => "upgrade_application",
             #[cfg(test)]
             Self::Idle { .. } => "idle",
         }

@@ -1,6 +1,7 @@
 //! The whole plan of a run. [`Plan`] cannot get new fields, so plans grow here.
 
 use super::{Action, Plan, Settings, settings::parse};
+use crate::common::application::Subject;
 use serde::{Serialize, Serializer};
 use serde_json::Value;
 
@@ -14,6 +15,8 @@ pub struct RunPlan {
     pub(crate) settings: Option<Settings>,
     /// They are numbered behind the faults of the base.
     pub(crate) actions: Vec<Action>,
+    /// A user's application, which no file holds. Without one, actions use the simulator's own.
+    pub(crate) application: Option<Subject>,
 }
 
 impl Serialize for RunPlan {
@@ -36,7 +39,7 @@ impl Serialize for RunPlan {
 
 impl From<Plan> for RunPlan {
     fn from(base: Plan) -> Self {
-        Self { base, settings: None, actions: Vec::new() }
+        Self { base, settings: None, actions: Vec::new(), application: None }
     }
 }
 

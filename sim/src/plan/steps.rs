@@ -217,7 +217,7 @@ pub enum ElectionStep {
     Stop,
     /// Change which member ought to lead.
     Prefer,
-    /// Delete the leader's key, as an operator may.
+    /// Delete the leader's key or revoke its lease, as an operator may.
     Delete,
 }
 

@@ -299,5 +299,5 @@ fn a_change_of_what_seeds_mean_comes_with_a_new_number() {
         core::hash::Hasher::write(&mut hasher, &plan);
     }
     let made = (GENERATOR, core::hash::Hasher::finish(&hasher));
-    assert_eq!(made, (47, 0x3080_092a_d426_2d37), "{made:x?}");
+    assert_eq!(made, (48, 0xc6ea_c7c5_0d59_7e74), "{made:x?}");
 }

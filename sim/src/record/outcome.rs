@@ -39,6 +39,8 @@ pub struct RunOutcome {
     pub samples: Samples,
     /// The marks that were reached, with their counts.
     pub marks: Hits,
+    /// The last requests and entries of the run's application, with their true times.
+    pub(crate) journal: Vec<(core::time::Duration, String)>,
 }
 
 /// The result of a run that panicked.
@@ -84,6 +86,7 @@ impl From<Outcome> for RunOutcome {
         Self {
             violation,
             visible_hash: 0,
+            journal: Vec::new(),
             hash,
             time,
             events,

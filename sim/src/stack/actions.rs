@@ -12,6 +12,7 @@ pub(super) const fn client_of(kind: &ActionKind) -> Option<u8> {
         | ActionKind::EditJob { client, .. }
         | ActionKind::Tls { client, .. }
         | ActionKind::Defragment { client, .. }
+        | ActionKind::UseApplication { client, .. }
         | ActionKind::BreakStreams { client, .. } => Some(client),
         // The workers of this level write to no database.
         ActionKind::DatabaseTask { .. } | ActionKind::Skip { .. } => None,
@@ -29,6 +30,7 @@ pub(super) const fn client_of(kind: &ActionKind) -> Option<u8> {
         | ActionKind::SlowReads { .. }
         | ActionKind::HangReads
         | ActionKind::LoseLeader { .. }
+        | ActionKind::UpgradeApplication { .. }
         | ActionKind::Decay { .. } => None,
         #[cfg(test)]
         ActionKind::Idle { .. } => None,

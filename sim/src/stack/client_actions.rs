@@ -61,6 +61,7 @@ impl SimulatedClient {
                     connections.place = usize::from(master);
                     self.simulation.defragment(&self.client, &connections).await;
                 }
+                ActionKind::UseApplication { luck, .. } => self.take_application_turn(luck).await,
                 kind => self.run_action_requests(ActionRequest::of(&kind)).await,
             }
         }

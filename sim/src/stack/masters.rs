@@ -26,7 +26,7 @@ use quorate_net::{
     limits::BCRYPT_COST,
     metastore::Lease,
     rt::{Duration, Listener, oneshot, random},
-    server::{Security, rebuild, rebuild_if_needed, start_node_under},
+    server::{Security, rebuild, rebuild_if_needed, start_node_hosting},
     storage::{
         Disk, Identity, MemoryDisk, SnapshotStore, SpaceLimits, Storage, StorageOptions, ValueMemory,
         directory,
@@ -368,8 +368,15 @@ impl Simulation {
         };
 
         let has_logins = crate::workloads::users::root(&self.world().plan).is_some();
-        let started =
-            start_node_under(lease, parts, security).and_then(|node| equip(node, disk, scrubbed, has_logins));
+        let application = {
+            let world = self.world();
+            let (session, now_ms) =
+                (world.commits.reference.application.as_ref(), world.time() / super::MILLISECOND);
+            session
+                .map(|it| crate::workloads::application::program_of(it, &world.actions, place as u8, now_ms))
+        };
+        let started = start_node_hosting(application, lease, parts, security)
+            .and_then(|node| equip(node, disk, scrubbed, has_logins));
         let mut node = started.expect("the settings of a plan are valid");
         if let Some(listener) = tls_listener {
             node.serve_clients(listener);

@@ -21,6 +21,7 @@
 
 mod actions;
 mod addresses;
+mod application;
 mod client_actions;
 mod clients;
 mod commits;
@@ -297,6 +298,7 @@ impl Simulation {
     fn new(plan: RunPlan, sink: Option<Sink>, tapes: Option<Tapes>, events_max: u64) -> Self {
         let settings = plan.settings();
         let has_value_files = plan.has_value_files();
+        let application = crate::workloads::application::start(&plan);
         let RunPlan { base: plan, actions, .. } = plan;
 
         let masters = MasterMachine::all(&plan);
@@ -361,6 +363,7 @@ impl Simulation {
             has_value_files,
         };
         let machines = executors::for_models(world.settings.cloned_executors);
+        world.commits.reference.host(application);
         world.commits.reference.start_models(&world.plan, &world.actions, machines);
         Self { start: Instant::now(), world: Arc::new(Mutex::new(world)) }
     }

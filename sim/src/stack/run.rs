@@ -142,6 +142,10 @@ fn outcome(shared: &OnceLock<Arc<Mutex<World>>>, panicked: Option<String>) -> Ru
             excused: world.excused.clone(),
             ..RunOutcome::default()
         };
+        if let Some(session) = &world.commits.reference.application {
+            outcome.counts.extend(session.counts());
+            outcome.journal = session.journal();
+        }
     }
     if let (Some(message), None) = (panicked, &outcome.violation) {
         outcome.violation = Some(InvariantViolation {
@@ -201,6 +205,9 @@ async fn perform(simulation: impl FnOnce() -> Simulation, shared: &OnceLock<Arc<
 
             drop(client);
             last.all_is_released().await;
+
+            let world = &mut *last.world();
+            world.commits.reference.finish_application(&mut world.ledger);
         }
         if last.world().ledger.violation.is_none() {
             last.open_all().await;

@@ -128,6 +128,11 @@ impl Recorder for Recorders {
 impl World {
     /// Where the present run of a master is recorded, if anywhere. A third of a plan's tapes reach their limit.
     pub(super) fn tape_for(&mut self, place: usize) -> Option<Box<dyn TapeSource>> {
+        // A tape cannot be replayed without the master's application.
+        if self.commits.reference.application.is_some() {
+            return None;
+        }
+
         let run = self.masters[place].run;
         let luck = self.draw(Purpose::Tape, &[place as u64, run]);
         let limit = if luck.is_multiple_of(3) { within(luck / 3, 0, 200_000) } else { UNREACHED_BYTES };

@@ -55,6 +55,8 @@ impl ActionRequest {
             | ActionKind::Spoil { .. }
             | ActionKind::RestartExecutor { .. }
             | ActionKind::Reboot { .. }
+            | ActionKind::UseApplication { .. }
+            | ActionKind::UpgradeApplication { .. }
             | ActionKind::DependencyOutage { .. } => {
                 unreachable!("it is no request")
             }
@@ -67,6 +69,11 @@ impl ActionRequest {
     /// A request of a process of the vector store.
     pub(crate) const fn of_store(run: u64, request: Request) -> Self {
         Self { request, goes_on: None, listed: Vec::new(), store_run: Some(run) }
+    }
+
+    /// A request of an application's workload.
+    pub(crate) const fn of_application(request: v2::Request) -> Self {
+        Self { request: Request::V2(request), goes_on: None, listed: Vec::new(), store_run: None }
     }
 
     /// Whether the request needs a session.

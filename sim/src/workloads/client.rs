@@ -69,6 +69,8 @@ pub struct Client {
     pub outcomes: BTreeMap<&'static str, u64>,
     /// The requests of actions, each with the master that is asked first. They are made before the planned operations.
     pub(crate) action_requests: VecDeque<(ActionRequest, u8)>,
+    /// The random numbers for its next turns in the workload of an application.
+    pub(crate) application_turns: VecDeque<u32>,
     /// The action request in progress, if there is one.
     action_request: Option<ActionRequest>,
     /// The request in progress, if it is of `quorate.v2`. [`busy`](Self::busy) then holds its form in `quorate.v1`.
@@ -108,6 +110,7 @@ impl Client {
             wrong: None,
             outcomes: BTreeMap::new(),
             action_requests: VecDeque::new(),
+            application_turns: VecDeque::new(),
             action_request: None,
             v2_request: None,
             asked_at: Time(0),

@@ -13,14 +13,17 @@
 //! | [`segments`] | Proxies and writers that fill segments with rows. |
 //! | [`vector_store`] | A small vector database, with compaction and queries. |
 //! | [`migration`] | Database migration workers and their operator. |
+//! | [`application`] | A hosted state machine with timers, leases and two versions. |
 //! | [`users`] | Changes to users, roles and permissions. |
 //! | [`rare_requests`], [`invalid_requests`] | Requests that no other workload sends. |
 //!
 //! A workload checks the invariants that depend on its private state. The others are in [`crate::oracle`].
 
 pub(crate) mod actions;
+pub(crate) mod application;
 pub mod client;
 pub(crate) mod election;
+mod enrollment;
 pub(crate) mod etcd_client;
 pub mod invalid_requests;
 pub(crate) mod jobs;

@@ -7,6 +7,7 @@ use crate::{
     },
     plan::{JobStep, RareRequest},
     workloads::{
+        enrollment,
         jobs::{self, one_in, pick},
         migration::operator,
         stateful_jobs,
@@ -97,6 +98,7 @@ pub(crate) fn second(request: RareRequest, luck: u32, answer: &Body) -> Option<R
         RareRequest::Defragment => v2::FreeCompactedRequest::default().into(),
         RareRequest::Forged => stateful_jobs::forged(),
         RareRequest::ReadMaster => v2::NoteBackupRequest::default().into(),
+        RareRequest::Users if luck.is_multiple_of(2) => enrollment::change(draws),
         RareRequest::Users => {
             let user = pick(draws, &GUESTS).to_owned();
             message!(v2::EndLoginRequest { user: user, login: draws.range(1, 3) }).into()

@@ -62,6 +62,13 @@ impl World {
                 self.queue.push(self.time, Event::ClientNext { client });
                 true
             }
+            ActionKind::UseApplication { client, luck } => {
+                self.queue_application_turn(client, luck);
+                self.queue.push(self.time, Event::ClientNext { client });
+                true
+            }
+            // It takes effect when the master next starts.
+            ActionKind::UpgradeApplication { .. } => self.application.is_some(),
             ActionKind::Upgrade { executor } => self.begin_upgrade(executor),
             ActionKind::Spoil { executor } => {
                 self.spoil(executor);
@@ -129,6 +136,8 @@ impl World {
             | ActionKind::HangReads
             | ActionKind::LoseLeader { .. }
             | ActionKind::Decay { .. }
+            | ActionKind::UseApplication { .. }
+            | ActionKind::UpgradeApplication { .. }
             | ActionKind::Metastore { .. } => {}
             #[cfg(test)]
             ActionKind::Idle { .. } => {}

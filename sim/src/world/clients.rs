@@ -24,7 +24,7 @@ use crate::{
 };
 use bytes::Bytes;
 use quorate_core::{
-    level::{IDENTITY_LEVEL, RECONCILER_LEVEL, V2_LEVEL},
+    level::{APPLICATION_LEVEL, ENROLLMENT_LEVEL, IDENTITY_LEVEL, RECONCILER_LEVEL, V2_LEVEL},
     types::{Index, Time},
 };
 use quorate_models::Observation;
@@ -56,6 +56,7 @@ impl World {
         self.rows.migration().advance(&mut self.ledger);
         self.rows.election().advance(&mut self.ledger);
         self.run_store_process(place);
+        self.take_application_turn(place);
         let client = &mut self.clients[usize::from(place)];
         match client.take(now_ms) {
             Ok(request) => {
@@ -228,6 +229,7 @@ impl World {
 
     /// Ends the operation in progress, and tells the operator about it.
     fn client_finishes(&mut self, place: u8, reply: Option<&pb::ClientReply>) {
+        self.application_request_ends(place, reply);
         let client = &mut self.clients[usize::from(place)];
         let request = client.busy.as_ref().map(|busy| &busy.request);
         let change = request.filter(|request| matches!(request.body, Some(Ask::ChangeMembers(_)))).cloned();
@@ -361,6 +363,8 @@ impl World {
             let needed = match &client.v2_request {
                 Some(request) if needs_identity_request(request) => IDENTITY_LEVEL,
                 Some(request) if needs_reconciler(request) => RECONCILER_LEVEL,
+                Some(request) if is_for_application(request) => APPLICATION_LEVEL,
+                Some(v2::Request { body: Some(AskV2::ChangeEnrollment(_)), .. }) => ENROLLMENT_LEVEL,
                 _ if needs_v2 => V2_LEVEL,
                 _ => answers::level_needed(&busy.request),
             };
@@ -406,6 +410,13 @@ impl World {
         self.maybe_fork(place, reply);
         self.client_finishes(place, Some(reply));
     }
+}
+
+const fn is_for_application(request: &v2::Request) -> bool {
+    matches!(
+        request.body,
+        Some(AskV2::CallApplication(_) | AskV2::QueryApplication(_) | AskV2::ApplicationStatus(_))
+    )
 }
 
 /// Whether a request is about something that only executors with a durable identity have.

@@ -57,6 +57,10 @@ pub(super) fn either_envelope(released: &pb::Envelope, in_v2: Option<&v2::Envelo
         return "history".to_owned();
     }
 
+    if let Some(v2::envelope::Body::ApplicationProbe(probe)) = in_v2.and_then(|it| it.body.as_ref()) {
+        return format!("application {:?}", probe.application.as_ref().map(|it| it.version));
+    }
+
     if let Some(v2::envelope::Body::Forward(forward)) = in_v2.and_then(|it| it.body.as_ref())
         && let Some(request) = &forward.request
     {
@@ -148,6 +152,8 @@ pub(super) fn v2_request(request: &v2::Request) -> String {
         Some(AskV2::Heartbeat(_)) => {
             format!("{} (v2)", crate::oracle::reading::brief(&v1_form::of_request(request)))
         }
+        Some(AskV2::CallApplication(call)) => format!("command {}", call.command),
+        Some(AskV2::QueryApplication(query)) => format!("query {}", query.query),
         other => format!("{other:?}"),
     }
 }

@@ -82,7 +82,9 @@ impl World {
         let run = master.run;
         let start = StartRef { config: &config, recovered: &recovered, seed, now };
         // A master with a tape keeps its values in memory, which would be another run.
-        let tapes = if self.has_value_files { None } else { self.tapes.as_ref() };
+        // A tape cannot be replayed without the master's application.
+        let tapes =
+            if self.has_value_files || self.application.is_some() { None } else { self.tapes.as_ref() };
         master.tape = tapes.map(|tapes| TapeWriter::start(tapes.sink(place, run), &start));
 
         recovered.snapshot =
@@ -90,7 +92,8 @@ impl World {
         // The plan's own limits of the log decide when a checkpoint is due.
         let checkpoint_bytes = self.has_value_files.then_some(u64::MAX);
         crate::metrics::option_coverage::note_settings("master", &config);
-        self.masters[at].node = Some(Node::start(config, recovered, seed, now, checkpoint_bytes));
+        self.masters[at].node =
+            Some(Node::start_hosting(self.hosted_by(place), config, recovered, seed, now, checkpoint_bytes));
         self.mark(1, place, run, &[]);
         self.line(Endpoint::Master(place), "start", || format!("run {run}"));
         self.stepped(at);

@@ -6,6 +6,7 @@
 //! `settle.rs` checks that the cluster recovers afterwards.
 
 mod actions;
+mod application;
 mod clients;
 mod committed;
 pub(crate) mod describe;
@@ -49,6 +50,7 @@ pub use committed::CommittedLog;
 
 use crate::{
     common::{
+        application::Session,
         endpoint::{Actor, Endpoint},
         event::{Events, WorldEvent},
     },
@@ -99,6 +101,9 @@ pub struct World {
     clients: Vec<Client>,
     rows: SharedRows,
     store: Store,
+    application: Option<Session>,
+    /// The cluster time up to which the application's timers must be delivered before the run ends.
+    application_awaited_ms: Option<u64>,
     availability: Availability,
     slow_hardware: Option<slow_hardware::SlowHardware>,
     /// When the newest sync of each master begins, if syncs are serial.
@@ -185,6 +190,7 @@ impl World {
         let settings = plan.settings();
         quorate_core::limits::shrink_pieces(settings.piece_items);
         let has_value_files = plan.has_value_files();
+        let application = crate::workloads::application::start(&plan);
         let RunPlan { base: plan, actions, .. } = plan;
 
         let count = |length: usize| 0..u8::try_from(length).unwrap_or(u8::MAX);
@@ -201,6 +207,7 @@ impl World {
 
         let mut oracles = oracles.then(|| Box::new(Oracles::of(&plan)));
         if let Some(oracles) = &mut oracles {
+            oracles.reference.host(application.clone());
             oracles.reference.start_models(
                 &plan,
                 &actions,
@@ -232,6 +239,8 @@ impl World {
             clients,
             rows,
             store: Store::new(plan.seed),
+            application,
+            application_awaited_ms: None,
             availability: Availability::default(),
             slow_hardware: slow_hardware::SlowHardware::of(&plan, &actions).filter(|_| oracles.is_some()),
             sync_begins: vec![0; plan.masters.clocks.len()],
@@ -550,6 +559,7 @@ impl World {
                 *self.counts.entry(outcome).or_default() += count;
             }
         }
+        self.counts.extend(self.application.iter().flat_map(Session::counts));
         self.counts.extend(self.ledger.situations());
         self.marks.add(&self.network.marks.all);
         let machines = self.masters.iter().map(Master::line).chain(self.executors.iter().map(Executor::line));
@@ -566,6 +576,7 @@ impl World {
             marks: self.marks.reached().collect(),
             excused: self.excused,
             samples: self.latency.samples,
+            journal: self.application.iter().flat_map(Session::journal).collect(),
         }
     }
 
@@ -616,6 +627,7 @@ impl World {
             });
         }
         let Some(oracles) = &self.oracles else { return };
+        oracles.reference.finish_application(&mut self.ledger);
         let mut history = Vec::with_capacity(self.clients.iter().map(|client| client.history.len()).sum());
         for client in &mut self.clients {
             history.append(&mut client.history);

@@ -100,7 +100,7 @@ impl World {
         let wake = self.time + within(again(luck, 1), round, 2 * round);
         let meets = wake + apart + within(again(luck, 2), 0, round);
 
-        let stray = Stray::start(config.clone(), image, luck, self.true_now(at));
+        let stray = Stray::start(self.hosted(), config.clone(), image, luck, self.true_now(at));
         self.queue.push(wake, Event::Wake { master: at as u8 });
         self.count("old master returned");
         Some(Box::new(OldMaster { config, stray, wake, meets, ends: meets + 4 * round, is_due: false }))
@@ -120,7 +120,7 @@ impl World {
 
         if old.is_due && luck.is_multiple_of(16) {
             let Stray { image, provenance, .. } = old.stray;
-            old.stray = Stray::start(old.config.clone(), image, luck, self.true_now(at));
+            old.stray = Stray::start(self.hosted(), old.config.clone(), image, luck, self.true_now(at));
             old.stray.provenance = provenance.clone();
             self.step_old(at, &mut old, NodeInput::Provenance(Box::new(provenance)));
             self.count("old master restarted");

@@ -99,7 +99,11 @@ impl World {
             RestoredCluster::of_snapshot((master.cluster, CLUSTER), last.term, snapshot.state, 0)
                 .map(|heir| (last, heir))
         } else {
-            let survivor = match RecoverySource::of((master.cluster, master.id, master.storage), recovered) {
+            let survivor = match RecoverySource::hosting(
+                self.hosted(),
+                (master.cluster, master.id, master.storage),
+                recovered,
+            ) {
                 Ok(survivor) => survivor,
                 Err((index, error)) => {
                     self.ledger
@@ -180,8 +184,10 @@ impl World {
         self.forget_lost(&log);
         self.begin_next_log(&start.heir.state);
         let index = start.heir.at.index;
+        let hosted = self.hosted();
+        self.application_awaited_ms = None;
         if let Some(oracles) = &mut self.oracles {
-            let mut reference = Reference::of(&log);
+            let mut reference = Reference::of_hosting(&log, hosted);
             // Such a request may still be on its way.
             reference.reused_ids = core::mem::take(&mut oracles.reference.reused_ids);
             // Compared through hashes, which cover the whole state. The new state has changed since, so its conversion is repeated here.
@@ -203,6 +209,7 @@ impl World {
                 .check(Invariant::HeirWhole, lost.is_none(), || format!("the new cluster has lost {lost:?}"));
 
             reference.inherits(start.heir.state.clone(), start.sessions);
+            reference.host(self.application.clone());
             reference.stamps.recovered_at(self.ledger.time);
             oracles.consensus = oracles.consensus.heir(start.heir.at);
             oracles.reference = reference;

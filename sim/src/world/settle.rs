@@ -240,6 +240,7 @@ impl World {
             .or_else(|| self.leftover(open.is_empty()));
         let changing = self.old_masters_return().or_else(|| self.changing()).or_else(|| self.level_due());
         let changing = changing.or_else(|| self.store.unsettled()).or_else(|| self.uncleaned());
+        let changing = changing.or_else(|| self.application_waits());
         let unsure = self
             .states_differ()
             .or_else(|| self.short_of_room())

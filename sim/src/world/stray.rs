@@ -22,6 +22,7 @@ use crate::{
 };
 use bytes::Bytes;
 use core::time::Duration;
+use quorate_application::Hosted;
 use quorate_core::{
     Config, Input, Node, NodeInput, NodeOutput, Output,
     level::HISTORIES_LEVEL,
@@ -48,9 +49,15 @@ pub(super) struct Stray {
 }
 
 impl Stray {
-    pub(super) fn start(config: Config, image: Image, seed: u64, now: Now) -> Self {
+    pub(super) fn start(
+        application: Option<Hosted>,
+        config: Config,
+        image: Image,
+        seed: u64,
+        now: Now,
+    ) -> Self {
         let recovered = image.recover().expect("the directory is not damaged");
-        let node = Node::start(config, recovered, seed, now, None);
+        let node = Node::start_hosting(application, config, recovered, seed, now, None);
         let provenance = v2::Provenance::default();
         Self { node, now, image, provenance, peers: Vec::new(), served: 0, has_stepped: false }
     }
@@ -122,7 +129,13 @@ impl World {
         self.stray.take().filter(|(its_run, _)| *its_run == run).map(|(_, stray)| stray).or_else(|| {
             let members = [member(FOUNDER.into())].into();
             let config = Config { storage, members, ..self.plan.config_of(FOUNDER) };
-            let mut stray = Stray::start(config, Image::default(), luck, Now { time: Time(1), wall_ms: 1 });
+            let mut stray = Stray::start(
+                self.hosted(),
+                config,
+                Image::default(),
+                luck,
+                Now { time: Time(1), wall_ms: 1 },
+            );
 
             // The first contact comes before or after it has elected itself.
             for _ in 0..luck % 3 {

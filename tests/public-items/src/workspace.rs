@@ -8,7 +8,7 @@ use std::{
 use toml::{Table, Value};
 
 /// Members whose library serves only their own program or tests. Its first page says so.
-const INTERNAL: [&str; 2] = ["bin", "tests"];
+const INTERNAL: [&str; 4] = ["bin", "bin/examples/shard-manager", "bin/maintenance", "tests"];
 
 pub(crate) struct Library {
     /// As a program writes it, with underscores.

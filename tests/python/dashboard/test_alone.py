@@ -1,5 +1,6 @@
 """Tests that each get a new cluster of one master."""
 
+import re
 import statistics
 import time
 
@@ -238,6 +239,19 @@ def test_back_keeps_the_order_and_the_place(tab, cluster):
     expect(link).to_be_in_viewport()
 
 
+def test_the_first_page_shows_capacity_backups_and_load(tab, cluster):
+    cluster.start_executor("rack7", "zone=a")
+    cluster.submit("web", "sleep", "600", type="JOB_TYPE_SERVICE")
+    tab.go("cluster")
+    expect(tab.page.get_by_role("region", name="Capacity")).to_contain_text(re.compile(r"slots1 of \d+ reserved"))
+    expect(tab.main).to_contain_text("Last backupNone")
+
+    for title in ("Requests", "Mean latency", "Mean fsync time"):
+        chart = tab.page.get_by_role("figure", name=title)
+        until(title, lambda chart=chart: cluster.put("key") or re.search(r"\d", chart.locator("strong").inner_text()))
+    tab.fits("load")
+
+
 def test_the_first_page_has_what_doctor_finds(tab, cluster):
     tab.expected = ["404"]
     tab.go("cluster")
@@ -251,7 +265,13 @@ def test_the_first_page_has_what_doctor_finds(tab, cluster):
     expect(tab.page.get_by_role("banner")).to_contain_text("3 findings")
     tab.fits("findings")
 
-    tab.go("jobs/web")
+    tab.go("jobs")
+    for health, rows in [("healthy", 0), ("down", 1)]:
+        tab.page.get_by_label("Health").select_option(health)
+        expect(tab.rows("Submitted")).to_have_count(rows)
+
+    tab.go("cluster")
+    tab.findings.get_by_role("link", name="Show job web").click()
     expect(tab.rows("Tasks")).to_contain_text("rack7")
     tab.act(tab.main, "Cancel", "/v1/jobs/cancel")
     tab.go("executors")

@@ -159,6 +159,8 @@ def test_versions_are_compared_and_an_earlier_attempt_is_downloaded(tab, cluster
 
     definition = tab.page.get_by_role("region", name="Specification")
     expect(definition).to_contain_text("environment[SAME]0")
+    expect(definition).to_contain_text("update.healthy_for100ms")
+    expect(definition).to_contain_text("typeservicecommand[")
     expect(tab.rows("Tasks").get_by_role("link")).to_have_text("rack7")
     tab.fits("definition")
     definition.get_by_label("Compared with").select_option("1")

@@ -11,6 +11,14 @@ from programs import DOCS
 
 FILES = DOCS / "deploy/monitoring"
 RULES = [rule for group in yaml.safe_load((FILES / "alerts.yml").read_text())["groups"] for rule in group["rules"]]
+LEADS = "etcd_server_is_leader 1"
+# A master that is cut off, and still reports a healthy service.
+STALE = "etcd_server_is_leader instance='b' 0; quorate_service_tasks_healthy instance='b' 2"
+# Two services, behind scrape targets that have a label `service` of their own.
+RENAMED = "; ".join(
+    f"quorate_service_tasks_{what} service='quorate',exported_service='{name}' {value}"
+    for what, name, value in [("wanted", "a", 2), ("wanted", "b", 2), ("healthy", "a", 2), ("healthy", "b", "?")]
+)
 SYNCS = "etcd_disk_wal_fsync_duration_seconds_bucket"
 # The alert, its series with ? for one value, a value that is fine, and one that is not. 0+5 grows by 5 in a minute; _ is no sample.
 CASES = [
@@ -22,6 +30,7 @@ CASES = [
     ("PeerUnreachable", "etcd_server_is_leader 1; etcd_network_active_peers Remote='2' ?", "1", "0"),
     ("LeaderChangesOften", "etcd_server_leader_changes_seen_total ?", "0+0.2", "0+0.4"),
     ("FollowerBehind", "quorate_follower_lag_entries ?", "10000", "10001"),
+    ("FollowerStalled", "quorate_follower_lag_entries 1; quorate_follower_synced_index ?", "0+1", "7"),
     ("RequestsFail", "quorate_requests_total 0+100; etcd_server_proposals_failed_total ?", "0+4", "0+6"),
     ("StatesDiffer", "quorate_alarms kind='differs' ?", "0", "1"),
     ("NotServing", "quorate_serving ?", "1", "0"),
@@ -32,11 +41,16 @@ CASES = [
     ("KeyQuotaNear", "etcd_server_quota_backend_bytes 100; etcd_mvcc_db_total_size_in_use_in_bytes ?", "79", "81"),
     ("SlowDisk", f"{SYNCS} le='0.128' ?; {SYNCS} le='0.512' 0+100; {SYNCS} le='+Inf' 0+100", "0+99", "0+95"),
     ("FileDamaged", "quorate_damaged_files_total ?", "0", "1"),
+    ("BackupFailing", "quorate_backup_failing ?", "0", "1"),
+    ("BackupOld", "quorate_backup_timestamp_seconds ?", str(-7 * 86400), str(-9 * 86400)),
+    ("ExecutorsUnreachable", f"{LEADS}; quorate_executors_unreachable ?", "0", "1"),
     ("ExecutorsLost", "quorate_events_total event='executor_lost' ?", "0+0.1", "0+0.3"),
     ("ExecutorsSetAside", "quorate_executors_set_aside ?", "0", "1"),
-    ("TasksWait", "quorate_tasks state='pending' 1; quorate_events_total event='task_placed' ?", "0+1", "7"),
-    ("ServiceDown", "quorate_service_tasks_wanted 2; quorate_service_tasks_healthy ?", "1", "0"),
-    ("ServiceDegraded", "quorate_service_tasks_wanted 2; quorate_service_tasks_healthy ?", "2", "1"),
+    ("TasksWait", f"{LEADS}; quorate_tasks state='pending' 1; quorate_events_total event='task_placed' ?", "0+1", "7"),
+    ("ServiceDown", f"{LEADS}; {STALE}; quorate_service_tasks_wanted 2; quorate_service_tasks_healthy ?", "1", "0"),
+    ("ServiceDown", f"{LEADS}; {RENAMED}", "1", "0"),
+    ("ServiceFailed", f"{LEADS}; quorate_services_failed ?", "0", "1"),
+    ("ServiceDegraded", f"{LEADS}; quorate_service_tasks_wanted 2; quorate_service_tasks_healthy ?", "2", "1"),
     ("ScheduleFailing", "quorate_schedules_failing ?", "0", "1"),
     ("TickStuck", "quorate_tick_lag_seconds of='proxies' ?", "29", "30"),
     ("TickStuck", "quorate_tick_lag_seconds of='proxies' 0; quorate_tick_lag_seconds of='writers' ?", "29", "30"),
@@ -45,6 +59,8 @@ CASES = [
     ("MigrationPaused", "quorate_migration_errors ?", "0", "1"),
     ("MigrationBehind", "quorate_migration_lag_seconds ?", "600", "601"),
     ("CertificateExpires", "quorate_certificate_expiry_timestamp_seconds ?", str(15 * 86400), str(13 * 86400)),
+    ("ExecutorCertificateExpires", "quorate_executor_certificate_expiry_timestamp_seconds ?", "0", str(13 * 86400)),
+    ("RenewalOverdue", f"{LEADS}; quorate_certificate_renewals_overdue ?", "0", "1"),
     ("CertificateNotLoaded", "quorate_certificate_reload_failed ?", "0", "1"),
     ("HandshakesFail", "quorate_tls_handshake_failures_total ?", "0+5", "0+7"),
     ("WrongPasswords", "quorate_wrong_passwords_total ?", "0+5", "0+7"),
@@ -54,9 +70,13 @@ CASES = [
 ]
 
 
+def labels(own: str) -> str:
+    return own if "instance=" in own else f"instance='a', {own}"
+
+
 def unit_test(alert: str, series: str, fires: bool) -> object:
     inputs = [
-        {"series": f"{name}{{job='quorate', instance='a', {''.join(label)}}}", "values": f"{values}x60"}
+        {"series": f"{name}{{job='quorate', {labels(''.join(label))}}}", "values": f"{values}x60"}
         for name, *label, values in map(str.split, series.split(";"))
     ]
     firing = f"count(ALERTS{{alertname='Quorate{alert}', alertstate='firing'}}) or vector(0)"

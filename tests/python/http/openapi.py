@@ -16,6 +16,10 @@ import hypothesis
 import jsonschema_rs
 import requests
 import schemathesis
+from cryptography import x509
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.hashes import SHA256
+from cryptography.hazmat.primitives.serialization import Encoding
 from masters import Secured, secured
 from members import SOON, b64, wait_until
 from schemathesis import GenerationMode
@@ -32,10 +36,14 @@ NOT_RANDOM = {
     "cluster/hold-level": "a lower level would switch other routes off",
     "requests/exchange": "it carries every other request, the last two among them",
 }
+# A join token, or a node's key, takes the place of a login.
+OPEN = {f"/v2/enrollment/{it}" for it in ("get-authorities", "enroll", "renew", "get-progress")}
 NEVER_DONE = {
     "jobs/logs": "it needs an agent; an example of docs/reference/http.md calls it",
     "job-control/read-output": "it needs an agent; the stage jobs reads output",
     "/v2/volumes/delete": "it needs an agent; the stage jobs deletes volumes",
+    "/v2/application/call": "it needs an application; the stage jobs calls one",
+    "/v2/application/query": "it needs an application; the stage jobs queries one",
     "/v2/sources/skip": "it needs a worker that has paused; the stage sources skips",
     "/v2/logins/log-out": "it needs a token; the stage dashboard logs out",
 }
@@ -54,6 +62,7 @@ class Api:
         # The certificate is the login. Random passwords would keep most requests out.
         self.schema = schemathesis.openapi.from_dict({**self.description, "security": []})
         self.routes = {path.removeprefix("/v1/") for path in self.description["paths"] if not path.startswith("/v1/data")}
+        self.certs = cluster.certs
         self.done: set[str] = set()
         self.sent = 0
 
@@ -161,6 +170,7 @@ def jobs(api: Api) -> None:
     api.call("/v2/jobs/get-version", id="nightly", version=1)
     api.call("/v2/fleet/list")
     api.call("/v2/volumes/list")
+    api.call("/v2/application/status")
     api.call("/v2/fleet/get", executor=executor)
     api.call("fleet/remove", executor=executor)
     api.call("fleet/deregister", executor=executor, incarnation="1")
@@ -274,8 +284,30 @@ def administration(api: Api) -> None:
     api.stream("/v2/backups/save-stale")
     api.stream("/v2/simulations/read-cluster")
     api.call("/v2/doctor/examine")
+    api.call("/v2/overview/get-load")
     for route in "users/list overview/get cluster/status cluster/leader cluster/members cluster/hold-level cluster/disarm-alarm".split():
         api.call(route)
+
+
+def enrollment(api: Api) -> None:
+    def call(method: str, **body: Any) -> Any:
+        return api.call(f"/v2/enrollment/{method}", **body)
+
+    call("add-authority", certificate=(api.certs / "ca.pem").read_text(), key=(api.certs / "ca-key.pem").read_text())
+    call("set-lifetime", lifetime_ms="3600000")
+    call("get-authorities")
+    invitation = call("create-token", role="NODE_ROLE_WORKER")
+
+    builder = x509.CertificateSigningRequestBuilder().subject_name(x509.Name([]))
+    request = builder.sign(ec.generate_private_key(ec.SECP256R1()), SHA256()).public_bytes(Encoding.PEM).decode()
+    call("enroll", name="one", signing_request=request, **{it: invitation[it] for it in ("token", "secret", "role")})
+    authority = call("get")["authorities"]["current"]["name"]
+    call("renew", node="worker:one", signing_request=request, in_use={"issuer": authority, "trusted": [authority]})
+    call("get-progress", node="worker:one", signing_request=request)
+
+    call("revoke-token", token=invitation["token"])
+    call("remove-node", node="worker:one")
+    call("rotate-authority")
 
 
 def without_login(api: Api) -> None:
@@ -284,7 +316,7 @@ def without_login(api: Api) -> None:
         root, api.session = api.session, nobody
         for route in sorted(api.routes):
             response = api.send(route, api.schema[path_of(route)]["POST"].Case(body={}, media_type="application/json"))
-            assert response.status_code == 401, f"{route}: {response.text}"
+            assert (response.status_code == 401) == (route not in OPEN), f"{route}: {response.text}"
         api.session = root
 
 
@@ -324,7 +356,7 @@ def suite(program: pathlib.Path, tools: pathlib.Path, fuzzes: bool = False) -> I
         api = Api(cluster, session, f"127.0.0.1:{closed.getsockname()[1]}")
         schemathesis.openapi.from_dict(api.description).validate()
         yield "the description is valid OpenAPI"
-        for tour in (keys, data, jobs, collections, places, sources, administration):
+        for tour in (keys, data, jobs, collections, places, sources, administration, enrollment):
             tour(api)
         assert api.routes - api.done == set(NEVER_DONE), f"these need a request that succeeds: {api.routes - api.done}"
         yield f"{len(api.done)} of {len(api.routes)} routes succeed as described"
@@ -338,4 +370,4 @@ def suite(program: pathlib.Path, tools: pathlib.Path, fuzzes: bool = False) -> I
         late_body(cluster)
         yield "a refusal before the body has come does not lose the next request"
         without_login(api)
-        yield "each route answers 401 without a login"
+        yield "each route that needs a login answers 401 without one"

@@ -15,17 +15,18 @@ from programs import ROOT
 PROTOS = ROOT / "proto/proto"
 # The services by area, in the order of the page. Every service is either here or in INTERNAL.
 AREAS = {
-    "Keys and coordination": "v1.KeyValueStore v1.Sessions v1.Timestamps v1.Configuration",
+    "Keys and coordination": "v1.KeyValueStore v1.Sessions v1.Timestamps v1.Configuration v2.Application",
     "Jobs and executors": """v2.Jobs v1.Jobs v1.JobControl v1.JobOperations v2.Fleet v1.Fleet v2.Volumes
         v1.BrokerService""",
-    "Cluster administration": "v1.Cluster v1.Overview v2.Doctor v2.Backups v2.Simulations v1.Users v2.Logins",
+    "Cluster administration": """v1.Cluster v1.Overview v2.Overview v2.Doctor v2.Backups v2.Simulations v1.Users
+        v2.Logins v2.Enrollment""",
     "Vector databases": """v1.Collections v2.Collections v1.Segments v2.Segments v1.Participants v2.Participants
         v2.Ticks v1.Feeds v2.Channels v2.QueryNodes v2.Routes v1.Tenants""",
     "Data migration": "v1.Sources v2.Sources v1.Workers",
     "Request batching": "v1.Requests",
 }
 # Only Quorate's own processes and client library call these services.
-INTERNAL = """v1.Peer v1.Discovery v1.Takeover v1.Values v2.Histories v2.StateCopies
+INTERNAL = """v1.Peer v1.Discovery v1.Takeover v1.Values v2.Histories v2.StateCopies v2.Evidence
     v1.ExecutorService v1.ExecutorOutput v2.Executor v2.Calls"""
 # Its messages only wrap those of the other services, so the page links to the .proto file instead.
 WRAPPER = "v1.Requests"

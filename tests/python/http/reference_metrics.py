@@ -12,14 +12,15 @@ SOURCES = ROOT / "net/src/master/services/metrics"
 # The subjects in the order of the page, each with a pattern for the names of its metrics. The first match counts.
 SUBJECTS = {
     "Raft and membership": r"_leader|_learner|_proposals_|quorate_(serving|term|voters|follower_|alarms|events)",
-    "Disk": r"_disk_|quorate_(log_bytes|damaged_files)",
+    "Disk": r"_disk_|quorate_(log_bytes|damaged_files|backup_)",
     "Requests": r"grpc_server_|quorate_(request|refusals|loop_inputs|sessions)",
     "Keys, watches and leases": r"_mvcc_|_quota_backend_|quorate_leases",
     "Jobs and executors": r"quorate_(jobs|tasks|service|schedules|executors|slots)",
     "Vector databases": r"quorate_(collections|segments|participants|tick_)",
     "Data migration": r"quorate_(migration_|sources|workers)",
+    "Applications": r"quorate_application_",
     "Network and client limits": r"etcd_network_|quorate_(client_|limit_|connection_)",
-    "Security": r"quorate_(auth_|wrong_passwords|certificate_|tls_)",
+    "Security": r"quorate_(auth_|wrong_passwords|certificate_|executor_certificate_|tls_)",
     "Process and versions": r"process_|_version|etcd_server_id|quorate_feature_level",
 }
 # These labels have a fixed set of values, which the page lists.

@@ -261,7 +261,13 @@ def test_wait_and_doctor_notice_replicas_that_cannot_move(fleet, change):
     refused = fleet.cluster.quorate("collection", "wait", "rows", "--within", "100ms", check=False)
     assert refused.returncode == 1 and "1 have no eligible query node" in refused.stderr
 
-    other = fleet.node("other", labels={"pool": "gpu"})
+    may_load = threading.Event()
+    other = fleet.node("other", before=may_load.wait, labels={"pool": "gpu"})
+    wait_until("the load begins", lambda: fleet.loads["other"])
+    refused = fleet.cluster.quorate("collection", "wait", "rows", "--within", "100ms", check=False)
+    may_load.set()
+    assert refused.returncode == 1 and "1 are moving" in refused.stderr
+
     fleet.cluster.quorate("collection", "wait", "rows")
     assert fleet.served_by(other) == set(segments)
 

@@ -1,5 +1,5 @@
 """Installs the Debian package into a folder, and runs it as its units say: first with the settings that it brings, then with TLS and
-logins as docs/getting-started/install.md sets them up.
+logins as docs/operations/own-certificates.md sets them up.
 """
 
 import os
@@ -14,7 +14,7 @@ from members import wait_until
 from programs import DOCS, TARGET
 
 SOON = 40
-HOST = "Host-1.example.org"
+HOST = os.uname().nodename
 FILES = TARGET / "package/files"
 DROP_IN = "etc/systemd/system/quorate-agent.service.d/task-users.conf"
 
@@ -55,7 +55,7 @@ def lines_of(root, name):
 def unit(root, name):
     """Starts what a unit does, as its user, with all paths below the folder."""
     service = lines_of(root, name)
-    variables = service.get("Environment", "").replace("%H", HOST).split()
+    variables = service.get("Environment", "").split()
     if file := service.get("EnvironmentFile"):
         text = (root / file.lstrip("/")).read_text().replace("=/", f"={root}/")
         variables += re.findall(r"^\w+=.*", text, re.MULTILINE)
@@ -76,8 +76,8 @@ def unit(root, name):
 
 
 def manual(pattern):
-    """The commands of docs/getting-started/install.md that match."""
-    lines = [line.split("#")[0] for line in (DOCS / "getting-started/install.md").read_text().splitlines() if re.match(pattern, line)]
+    """The commands of docs/operations/own-certificates.md that match."""
+    lines = [line.split("#")[0] for line in (DOCS / "operations/own-certificates.md").read_text().splitlines() if re.match(pattern, line)]
     assert lines, pattern
     return lines
 
@@ -91,7 +91,7 @@ def turn_tls_on(root, certs):
         line = re.sub(r"(?<=--group )\S+", lambda name: str(account(root, name[0])["group"]), line)
         run(*line.replace("/etc/", f"{root}/etc/").split(), cwd=certs)
     for file in (root / "etc/quorate").glob("*.*"):
-        file.write_text(re.sub(r"^# (?=\[tls\]|(ca|cert|key) = |QUORATE_)", "", file.read_text(), flags=re.MULTILINE))
+        file.write_text(re.sub(r"^# (?=\[tls\]|(ca|cert|key) = )", "", file.read_text(), flags=re.MULTILINE))
     # Without the drop-in, tasks run as the executor's user.
     run("test", "!", "-r", root / "etc/quorate/tls/master-key.pem", **account(root, "quorate-agent"))
     return [f"--cacert={certs}/ca.pem", f"--cert={certs}/root.pem", f"--key={certs}/root-key.pem"]

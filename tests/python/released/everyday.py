@@ -89,15 +89,16 @@ WITHOUT_MASTERS = "kv get lock --timeout 100ms | status --timeout 100ms"
 
 
 class Recorder(Fleet):
-    def __init__(self, output: str) -> None:
+    def __init__(self, output: str, flags: dict[str, str]) -> None:
         super().__init__()
         self.output = output
+        self.more_flags = flags
         self.results: list[dict[str, Any]] = []
 
     def record(self, commands: str) -> None:
         program = ("env", f"QUORATE_ENDPOINTS={self.endpoints}", PROGRAM, "-o", self.output)
         for command in commands.strip().replace("\n", " | ").split(" | "):
-            done = run(*program, *shlex.split(command), check=False)
+            done = run(*program, *shlex.split(f"{command} {self.more_flags.get(command, '')}"), check=False)
             stdout = done.stdout.replace(str(self.place), ".")
             self.results.append({"command": command, "code": done.returncode, "stdout": stdout})
 
@@ -112,8 +113,9 @@ class Recorder(Fleet):
         )
 
 
-def results(output: str) -> list[dict[str, Any]]:
-    with Recorder(output) as cluster:
+def results(output: str, flags: dict[str, str] | None = None) -> list[dict[str, Any]]:
+    """`flags` are added to the commands that they are listed under."""
+    with Recorder(output, flags or {}) as cluster:
         for name, text in FILES.items():
             pathlib.Path(name).write_text(text)
 

@@ -30,6 +30,8 @@ VARYING_TEXTS = {
     "usage": r"(?<=machine uses )[\d.]+ cpu, \w+|\w+(?= of 64MiB)",
     "cause": r"(?<=can be reached at 127\.0\.0\.1:<port>: ).*",
 }
+# A corrected result is no break: 0.4.0 did not report the job that no executor can run.
+CORRECTED = {"doctor": "--ignore job-unplaceable"}
 QUANTITY = re.compile(r"([\d.]+[a-z]*)+")
 # One space may be inside a cell.
 GAP = re.compile(r"(?<=\S)  +")
@@ -92,7 +94,7 @@ def changes(command, old, new):
 
 @pytest.mark.parametrize("output", FORMATS)
 def test_the_everyday_commands_print_what_they_did(output, tmp_path):
-    today = results(output)
+    today = results(output, CORRECTED)
 
     for name in OUTPUTS:
         unpack(name, tmp_path)

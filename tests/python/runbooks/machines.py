@@ -1,4 +1,4 @@
-"""The cluster of install.md: its files, addresses, certificates and users, with a folder for each machine."""
+"""The cluster of own-certificates.md: its files, addresses, certificates and users, with a folder for each machine."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from cluster import Cluster
 from members import SOON, Running, run, wait_until
 from programs import DOCS, PROGRAM
 
-INSTALL = (DOCS / "getting-started/install.md").read_text()
+INSTALL = (DOCS / "operations/own-certificates.md").read_text()
 RUNBOOKS = ("operations/maintenance", "operations/backups", "operations/recovery", "operations/security")
 PAGES = " ".join(" ".join((DOCS / f"{page}.md").read_text().split()) for page in RUNBOOKS)
 SERVER, AGENT = re.findall(r"```toml\n(.*?)```", INSTALL, re.DOTALL)
@@ -29,7 +29,7 @@ PATIENT = '[timing]\nelection_min = "1s"\nelection_max = "1500ms"\ndisk_stall = 
 
 
 def commands(start: str) -> list[str]:
-    """The commands of install.md that begin so, without the program's name."""
+    """The commands of own-certificates.md that begin so, without the program's name."""
     lines = [
         line.split("#")[0].removeprefix("quorate ")
         for line in INSTALL.splitlines()

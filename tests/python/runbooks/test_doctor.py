@@ -106,7 +106,7 @@ def test_an_address_that_names_no_machine_and_a_full_disk():
         flags = ["--members", f"1={peer}/0.0.0.0:{master.port}", "--insecure", "--disk-reserve", "1GiB"]
         cluster.spawn(PROGRAM, "server", "--node", 1, "--data-dir", "small/m", *flags).says("wildcard address")
 
-        finds(cluster, "address")
+        finds(cluster, "address", "authentication-off")
         for wrong in ("0.0.0.0:1", "http://127.0.0.1:1", peer):
             fleet.has(cluster(f"member update 1 --peer {peer} --client {wrong}", code=2), wrong)
         url = {"changes": [{"add": {"id": 2, "peer_address": "http://127.0.0.1:1", "client_address": "127.0.0.1:2"}}]}

@@ -14,9 +14,9 @@ from members import b64
 
 # By the names of their requests. All others need the role root, so a new method fails here until its right is thought of.
 NEEDS = {
-    "nothing": "Authenticate AuthStatus HealthCheck",
+    "nothing": "Authenticate AuthStatus HealthCheck GetAuthorities Enroll Renew GetProgress",
     "a user": "Status GetLeader ListMembers MemberList Overview ListUsers ServerReflection RequestBatch OpenSession LeaseGrant LeaseLeases GetRegistry "
-    "ListPolicies Examine LogOut",
+    "ListPolicies Examine LogOut GetLoad",
     "read keys": "Get List Range Watch Leader LeaseTimeToLive",
     "write keys": "Put PutBatch Delete DeleteRange Txn Keys ChangeKeys LeaseKeepAlive LeaseRevoke Unlock",
     "readwrite keys": "CompareAndSet Lock Campaign Proclaim Resign",
@@ -38,6 +38,8 @@ NEEDS = {
     "write configuration": "Configure",
     "read sources": "ListSources ListWorkers",
     "write sources": "ChangeSources Skip",
+    "read application": "QueryApplication ApplicationStatus",
+    "write application": "CallApplication",
     "read simulations": "ReadCluster",
     "write workers": "RegisterWorker WorkerHeartbeat LeaveWorker",
 }
@@ -81,6 +83,13 @@ VALID: dict[str, dict[str, Any]] = {
     "quorate.v2.HeartbeatRequest": {"released": {"executor": 9, "incarnation": 9}},
     "quorate.v2.WorkerHeartbeatRequest": {"released": {"name": "x", "incarnation": 9}},
     "Skip": {"task": "x", "source": "x", "at": "1", "password": ""},
+    "CreateToken": {"role": 2},
+    "RevokeToken": {"token": "x"},
+    "RemoveNode": {"node": "x"},
+    "SetLifetime": {"lifetime_ms": 60_000},
+    "ChangeEnrollment": {"set_lifetime_ms": 60_000},
+    "CallApplication": {"command": "1"},
+    "QueryApplication": {"query": "1"},
     "ControlJob": {"action": 1},
     "ChangeRegistry": {"delete_project": "x"},
     "ChangeSources": {"remove_worker": "none"},

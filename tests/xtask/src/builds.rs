@@ -35,8 +35,8 @@ const SIMULATED_CRATES: &str =
 
 /// The integration tests that do more in an optimised build. The others would repeat the stage `unit`.
 pub(crate) const OPTIMISED_TESTS: [&str; 4] = ["determinism", "plans", "seeds", "tapes"];
-/// Those that only the simulated build has.
-pub(crate) const STACK_TESTS: [&str; 2] = ["simulated", "stack"];
+/// Those that only the simulated build has, or that run on the stack level there.
+pub(crate) const STACK_TESTS: [&str; 3] = ["application", "simulated", "stack"];
 
 const fn build(name: &'static str, load: Load, action: fn() -> Outcome) -> Step {
     Step { name, load, needs: &[], after: &[], action: Action::Call(action) }

@@ -61,7 +61,7 @@ const ALONE: &[Need] = &[Need::Namespaces, IP];
 const SYSTEM: &[Need] = &[Need::Root, IP, EXT4, SYSTEMD];
 
 #[rustfmt::skip]
-pub(crate) static STAGES: [Stage; 48] = [
+pub(crate) static STAGES: [Stage; 49] = [
     Stage { tier: QUICK, about: "`cargo test --workspace`: unit, property, scenario and layout tests, seeds, processes on loopback",
         step: Step { name: "unit", load: Crowds, needs: &[], after: &[&TESTS], action: Filtered(suites::unit) } },
 
@@ -118,8 +118,10 @@ pub(crate) static STAGES: [Stage; 48] = [
         step: Step { name: "extended", load: Waits, needs: &[Need::Namespaces, IP], after: &[&TESTS, &SHIPPED, &PYTHON, &ETCD, &ETCD_CLIENT, &GO, &PROMETHEUS, &TRAEFIK, &HTTP_CLIENTS], action: Filtered(suites::extended) } },
     Stage { tier: LONG, about: "Kubernetes' API server on Quorate, and Quorate as a StatefulSet",
         step: Step { name: "kubernetes", load: Waits, needs: &[Need::Root, IP, OPENSSL], after: &[&SHIPPED, &PYTHON, &KUBERNETES], action: Pytest("etcd") } },
-    Stage { tier: LONG, about: "the runbooks, on the cluster of install.md",
+    Stage { tier: LONG, about: "the runbooks, on the cluster of own-certificates.md",
         step: Step { name: "runbooks", load: Waits, needs: &[Need::Namespaces, IP, OPENSSL, FAKETIME, STRACE], after: &[&SHIPPED, &NEXT, &PYTHON], action: Pytest("runbooks") } },
+    Stage { tier: LONG, about: "five machines follow install.md, renew their certificates, rotate the CA and restore a backup",
+        step: Step { name: "install", load: Waits, needs: &[Need::Root, IP], after: &[&SHIPPED, &PYTHON], action: Pytest("runbooks") } },
     Stage { tier: LONG, about: "etcd's Go client keeps 100,000 leases through a stall and a change of leader",
         step: Step { name: "leases", load: Crowds, needs: ALONE, after: &[&RELEASE, &PYTHON, &GO], action: Pytest("etcd") } },
     Stage { tier: LONG, about: "migrations between real servers of MariaDB and MySQL",

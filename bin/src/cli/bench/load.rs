@@ -1,14 +1,14 @@
 //! The requests of the clients, and their rate.
 
 use super::{Api, Kind, LoadArgs, etcd};
-use crate::{cluster::Client, failure::Failure};
+use crate::{cli::application::accepted, cluster::Client, failure::Failure};
 use bytes::Bytes;
 use futures::future::{join_all, try_join_all};
 use quorate_core::random::mix;
 use quorate_net::rt::Tasks;
 use quorate_proto::{
     etcd::{PutRequest, RangeRequest},
-    v1 as pb,
+    message, v1 as pb, v2,
 };
 use std::{
     sync::{
@@ -23,12 +23,16 @@ use tokio::time::{Instant, sleep_until};
 const AT_ONCE: usize = 256;
 /// The keys on a page of a list, as Kubernetes asks for them.
 const PAGE_KEYS: i64 = 500;
+/// Stands for the number of a key in an application's command.
+pub(super) const KEY: &str = "$KEY";
 
 /// The requests of one run, and what they leave in the cluster.
 pub(super) struct Load {
     kind: Kind,
     clusters: Vec<Client>,
     value: Bytes,
+    /// The JSON of an application's command.
+    command: String,
     key_space: u64,
     stale: bool,
     in_order: bool,
@@ -69,6 +73,7 @@ impl Load {
             kind,
             clusters,
             value: value.into(),
+            command: args.command.clone(),
             key_space,
             stale,
             in_order,
@@ -220,6 +225,10 @@ impl Load {
                 let demands = vec![pb::SegmentDemand { collection, rows: 1, ..Default::default() }];
                 cluster.call(pb::AssignSegmentsRequest { demands }).await?;
             }
+            Kind::Call => {
+                let command = self.command.replace(KEY, &key.to_string());
+                accepted(cluster.call_v2(message!(v2::CallApplicationRequest { command: command })).await?)?;
+            }
             Kind::Submit => {
                 let id = format!("bench-{}-{number}", self.run);
                 self.jobs.lock().unwrap_or_else(PoisonError::into_inner).push(id.clone());
@@ -234,6 +243,10 @@ impl Load {
         if self.api == Api::Etcd {
             etcd::delete_all(self.cluster(0), self.prefix()).await?;
             return self.for_all(self.leases.clone(), etcd::revoke).await;
+        }
+
+        if self.kind == Kind::Call {
+            return Ok(());
         }
 
         let jobs = std::mem::take(&mut *self.jobs.lock().unwrap_or_else(PoisonError::into_inner));

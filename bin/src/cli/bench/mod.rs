@@ -52,6 +52,7 @@ pub(super) enum Kind {
     Submit,
     Timestamp,
     Assign,
+    Call,
 }
 
 impl Kind {
@@ -65,6 +66,7 @@ impl Kind {
             Self::Submit => "submit",
             Self::Timestamp => "timestamp",
             Self::Assign => "assign",
+            Self::Call => "call",
         }
     }
 }
@@ -96,6 +98,14 @@ pub(super) enum BenchCommand {
     Timestamp(LoadArgs),
     /// Benchmark the requests that reserve space for new rows in the segments (groups of rows) of a vector database
     Assign(LoadArgs),
+    /// Benchmark a command of your own application. Its effects are not undone afterwards
+    Call {
+        /// The command as JSON. Each `$KEY` in it is replaced with a number below --key-space
+        #[arg(value_name = "JSON")]
+        command: String,
+        #[command(flatten)]
+        load: LoadArgs,
+    },
     /// Start three local masters, and measure how long writes are unavailable when the leader fails
     Failover(FailoverArgs),
     /// Run a server that responds immediately without doing any work, to measure the limits of the machine and HTTP/2
@@ -116,7 +126,8 @@ impl BenchCommand {
             | Self::KeepAlive(load)
             | Self::Submit(load)
             | Self::Timestamp(load)
-            | Self::Assign(load) => load.threads,
+            | Self::Assign(load)
+            | Self::Call { load, .. } => load.threads,
             Self::Failover(_) | Self::Floor { .. } => 1,
         }
     }
@@ -134,6 +145,10 @@ impl BenchCommand {
             Self::Submit(load) => load.run(Kind::Submit, shared).await,
             Self::Timestamp(load) => load.run(Kind::Timestamp, shared).await,
             Self::Assign(load) => load.run(Kind::Assign, shared).await,
+            Self::Call { command, load } => {
+                super::application::checked_json("command", &command.replace(load::KEY, "0"))?;
+                LoadArgs { command, ..load }.run(Kind::Call, shared).await
+            }
             Self::Failover(failover) => failover.run(shared.output).await,
             Self::Floor { address } => floor(&address).await,
         }
@@ -210,6 +225,9 @@ pub(super) struct LoadArgs {
     /// Number of threads. With more than one, connection I/O runs on different threads than the clients
     #[arg(long, value_name = "NUMBER", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=256))]
     threads: u16,
+    /// For `bench call`.
+    #[arg(skip)]
+    command: String,
 }
 
 fn value_size(text: &str) -> Result<usize, String> {
@@ -221,7 +239,7 @@ fn value_size(text: &str) -> Result<usize, String> {
 impl LoadArgs {
     async fn run(self, kind: Kind, shared: &Shared) -> Result<(), Failure> {
         match (self.api, kind) {
-            (Api::Etcd, Kind::Submit | Kind::Timestamp | Kind::Assign) => {
+            (Api::Etcd, Kind::Submit | Kind::Timestamp | Kind::Assign | Kind::Call) => {
                 return Err(Failure::usage(format!(
                     "--api etcd does not support {}: use it with put, get, txn, list or keep-alive",
                     kind.name()

@@ -5,6 +5,7 @@ use crate::{
     cluster,
     config::{known, server::ServerSettings},
     failure::Failure,
+    maintenance::MasterDuties,
     service_manager,
 };
 use futures::{FutureExt as _, future::BoxFuture};
@@ -44,6 +45,7 @@ impl Member {
         self,
         mut settings: ServerSettings,
         mut takeover: Option<Takeover>,
+        duties: MasterDuties,
         mut stop: BoxFuture<'static, ()>,
     ) -> Result<(), Failure> {
         let credentials = Credentials::from(self.security.to_peers.clone());
@@ -68,6 +70,7 @@ impl Member {
             settings.begun = Some(takeover.known());
         };
         drop(takeover);
+        duties.start(&master, &settings, &credentials)?;
 
         let (tell, mut exclusion) = oneshot::channel();
         let handle = master.handle();

@@ -125,12 +125,19 @@ pub(super) fn run(mut arguments: Vec<String>) -> Result<(), Failure> {
         return rehearsal::run(&given, layer, &files, &member);
     }
 
-    let (mut settings, takeover) = settings(&given, layer, files, &credentials)?;
+    if layer.get("tls.directory").is_some() {
+        return Err(Failure::usage(format!(
+            "{}tls.directory is only for `quorate server`",
+            layer.blame("tls.directory")
+        )));
+    }
+    let (mut settings, takeover) = settings(&given, layer.clone(), files, &credentials)?;
+    let duties = crate::maintenance::MasterDuties::resolve(&layer, &settings)?;
     settings.listen_client = listen_client.0;
     settings.listen_peer = listen_peer.0;
 
     let stop = process::stop_signal(false)?;
-    super::block_on(settings.threads, member.run(settings, takeover, stop))
+    super::block_on(settings.threads, member.run(settings, takeover, duties, stop))
 }
 
 /// Logs what has no effect, and what is not protected.

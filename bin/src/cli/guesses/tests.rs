@@ -36,7 +36,6 @@ fn habits_from_other_tools_lead_to_the_right_command() {
         ("job validate web.toml", "`quorate job check`"),
         ("job status", "`quorate job list`"),
         ("plan web.toml", "`quorate job plan`"),
-        ("node list", "`quorate executor list`"),
         ("node drain -enable 1", "`quorate executor drain`"),
         ("alloc logs 1", "`quorate job logs`"),
         ("var put a b", "`quorate kv put`"),

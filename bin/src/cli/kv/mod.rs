@@ -320,7 +320,7 @@ fn absent(key: &[u8]) -> Failure {
 }
 
 /// The given value, or all of stdin for `-`.
-fn read_value(value: OsString) -> Result<Bytes, Failure> {
+pub(super) fn read_value(value: OsString) -> Result<Bytes, Failure> {
     if value != "-" {
         return Ok(bytes(value));
     }

@@ -197,6 +197,7 @@ pub(super) fn require_equal(reports: &[TableReport]) -> Result<(), Failure> {
         (0, undecided) => Err(Failure {
             kind: Kind::Undecided,
             message: format!("{undecided} of {all} tables are undecided"),
+            rejection: None,
             next: reports
                 .iter()
                 .any(|it| it.was_behind)

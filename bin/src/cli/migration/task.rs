@@ -270,6 +270,7 @@ async fn start_all(
 
     let join = |first: Failure, second: Failure| Failure {
         kind: second.kind,
+        rejection: None,
         message: format!("{}\nerror: {}", first.message, second.message),
         next: first
             .next

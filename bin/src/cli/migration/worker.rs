@@ -3,11 +3,13 @@
 use super::{Change, PAGE, Shared, change, or_dash, pages};
 use crate::{
     config::{
-        logs::Logs,
-        values::{milliseconds, parse_period, parse_size},
+        keys::Flags,
+        logs::{self, Logs},
+        values::milliseconds,
+        worker::{self, WorkerRole, WorkerSettings},
     },
     failure::Failure,
-    known_masters,
+    known_masters, maintenance,
     output::{self, Format, Table},
     process,
 };
@@ -15,13 +17,14 @@ use clap::{Args, Subcommand};
 use quorate_proto::v1 as pb;
 use quorate_worker::{OpenError, Worker};
 use serde_json::json;
-use std::{path::PathBuf, time::Duration};
+use std::path::PathBuf;
 
 const EXAMPLES: &str = "\
 A migration worker handles one source at a time. Extra workers are standbys.
 
 Examples:
   quorate worker run --name worker-1 --shared-dir /mnt/shared --data-dir /var/lib/quorate-worker
+  quorate worker run --config /etc/quorate/worker.toml
   quorate worker list
   quorate worker remove worker-1";
 
@@ -45,27 +48,14 @@ pub(crate) enum WorkerCommand {
 
 #[derive(Debug, Args)]
 pub(crate) struct RunArgs {
-    /// A unique name for the worker; always use the same name with the same data directory
-    #[arg(long)]
-    name: String,
-    /// The directory that all workers share; the paths of the files that migrations read, and of the directories that they write to, are relative to it
-    #[arg(long, value_name = "DIRECTORY")]
-    shared_dir: PathBuf,
-    /// The local directory in which the worker keeps copies of a source's existing data (dumps) and recent changes (the relay log)
-    #[arg(long, value_name = "DIRECTORY")]
-    data_dir: PathBuf,
-    /// The lease duration; the worker stops all work if it cannot reach the masters for this long
-    #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = parse_period)]
-    lease: Duration,
-    /// Lease duration while this worker runs a relay, a local copy of a source's changes (see `quorate relay start`) [default: the value of --lease]
-    #[arg(long, value_name = "DURATION", value_parser = parse_period)]
-    relay_lease: Option<Duration>,
-    /// The maximum size of the worker's local copy of a source's recent changes (the relay log); the oldest data is deleted first
-    #[arg(long, value_name = "SIZE", default_value = "1GiB", value_parser = parse_size)]
-    relay_size: u64,
+    /// Read settings from this TOML file; flags override the file
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
     /// Stop when stdin is closed
     #[arg(long, hide = true)]
     exit_with_parent: bool,
+    #[command(flatten)]
+    settings: Flags<WorkerRole>,
 }
 
 impl WorkerCommand {
@@ -85,34 +75,42 @@ impl WorkerCommand {
 
 impl RunArgs {
     async fn run(self, shared: &Shared) -> Result<(), Failure> {
+        let layer = worker::gather(self.config.as_deref(), self.settings.layer)?;
+        let settings = WorkerSettings::resolve(&layer)?;
+        let mut logs = Logs::resolve(&layer)?;
+        logs.json |= shared.output == Format::Json && layer.get(logs::FORMAT.name).is_none();
+
+        let shared = shared.over_settings(&layer)?;
         let cluster = shared.cluster()?;
-        let worker = self.open()?;
-        Logs { json: shared.output == Format::Json, level: "info".to_owned() }.start();
+        let (directory, tls) = (shared.credentials_directory()?, shared.credentials()?.tls);
+        let worker = open(&settings)?;
+        logs.start();
 
         let registration = pb::RegisterWorkerRequest {
-            name: self.name,
+            name: settings.name,
             address: rustix::system::uname().nodename().to_string_lossy().into_owned(),
             incarnation: 0,
-            ttl_ms: milliseconds(self.lease),
-            relay_ttl_ms: self.relay_lease.map_or(0, milliseconds),
+            ttl_ms: milliseconds(settings.lease),
+            relay_ttl_ms: settings.relay_lease.map_or(0, milliseconds),
         };
         let stop = process::stop_signal(self.exit_with_parent)?;
-        known_masters::recall(&cluster, &self.data_dir);
+        known_masters::recall(&cluster, &settings.data_dir);
         tokio::select! {
             ended = worker.run(&cluster, registration, stop) => Ok(ended?),
-            never = known_masters::keep(&cluster, &self.data_dir) => match never {},
+            never = known_masters::keep(&cluster, &settings.data_dir) => match never {},
+            never = maintenance::keep_renewing(directory.as_ref(), &cluster, tls.as_ref()) => match never {},
         }
     }
+}
 
-    fn open(&self) -> Result<Worker, Failure> {
-        Worker::open(&self.shared_dir, &self.data_dir, self.relay_size).map_err(|error| {
-            let (flag, path) = match error {
-                OpenError::SharedDirectory(_) => ("--shared-dir", &self.shared_dir),
-                _ => ("--data-dir", &self.data_dir),
-            };
-            Failure::usage(format!("{flag} {}: {error}", path.display()))
-        })
-    }
+fn open(settings: &WorkerSettings) -> Result<Worker, Failure> {
+    Worker::open(&settings.shared_dir, &settings.data_dir, settings.relay_size).map_err(|error| {
+        let (flag, path) = match error {
+            OpenError::SharedDirectory(_) => ("--shared-dir", &settings.shared_dir),
+            _ => ("--data-dir", &settings.data_dir),
+        };
+        Failure::usage(format!("{flag} {}: {error}", path.display()))
+    })
 }
 
 async fn list(shared: &Shared) -> Result<(), Failure> {

@@ -1,6 +1,7 @@
 //! The names, flags, variables and help texts of a master's settings.
 
 use crate::config::{
+    backups,
     keys::{Key, Role, key},
     logs, metastore, tls,
 };
@@ -23,7 +24,7 @@ impl Role for ServerRole {
         key("listen.client", "listen-client", "QUORATE_LISTEN_CLIENT", "ADDRESS", "Address to listen on for clients and executors [default: this member's client address]"),
         key("listen.probes", "listen-probes", "QUORATE_LISTEN_PROBES", "ADDRESS", "Additional address that serves only health probes and metrics, without TLS or authentication [default: none]"),
         key("insecure", "insecure", "QUORATE_INSECURE", "", "Allow listening on non-loopback addresses without TLS"),
-        tls::KEYS[0], tls::KEYS[1], tls::KEYS[2], tls::KEYS[3], tls::KEYS[4],
+        tls::KEYS[0], tls::KEYS[1], tls::KEYS[2], tls::KEYS[3], tls::KEYS[4], tls::KEYS[5],
         key("tls.require_certificates", "tls-require-certificates", "QUORATE_TLS_REQUIRE_CERTIFICATES", "", "Reject clients without a certificate during the TLS handshake. By default, these clients can use health probes and authenticate with a password"),
         key("auth.token", "auth-token", "QUORATE_AUTH_TOKEN", "TEXT", "Type of authentication token: `simple`, or `jwt,sign-method=RS256,priv-key=FILE` to sign tokens with your own key. Use the same value on all masters [default: simple]"),
         key("auth.token_ttl", "auth-token-ttl", "QUORATE_AUTH_TOKEN_TTL", "DURATION", "Lifetime of an authentication token. A simple token expires this long after its last use. A JWT expires this long after it is issued [default: 5m]"),
@@ -48,6 +49,7 @@ impl Role for ServerRole {
         key("snapshot_rate", "snapshot-rate", "QUORATE_SNAPSHOT_RATE", "SIZE", "Maximum bytes per second that a leader uses to send snapshots, in total for all followers. 0 means unlimited [default: 64MiB]"),
         key("disk.quota", "disk-quota", "QUORATE_DISK_QUOTA", "SIZE", "The master is considered out of space when its data directory reaches this size. The minimum is 256MiB, and 0 disables the quota [default: 0]"),
         key("disk.reserve", "disk-reserve", "QUORATE_DISK_RESERVE", "SIZE", "The master is considered out of space when its file system has less free space than this. 0 disables the check [default: 256MiB]"),
+        backups::KEYS[0], backups::KEYS[1], backups::KEYS[2], backups::KEYS[3], backups::KEYS[4],
         key("scrub.rate", "scrub-rate", "QUORATE_SCRUB_RATE", "SIZE", "Bytes per second at which a master rereads the files that it has finished writing, to detect corruption. This background check is called scrubbing, and 0 disables it [default: 4MiB]"),
         key("scrub.pause", "scrub-pause", "QUORATE_SCRUB_PAUSE", "DURATION", "Pause between passes of the background check that rereads the master's files to detect corruption [default: 1h]"),
         key("threads", "threads", "QUORATE_THREADS", "NUMBER", "Number of threads for connections and the main loop, excluding disk threads. Additional threads use more CPU per request, but increase throughput under heavy load [default: half the number of CPUs, up to 4]"),

@@ -49,7 +49,7 @@ pub(crate) static USES_NEXT_FORMAT: AtomicBool = AtomicBool::new(cfg!(feature = 
 const SNAPSHOT_ENTRIES: u64 = 0;
 
 /// The prefixes of the settings that other modules read. [`ServerSettings::to_toml`] prints them as they were given.
-const AS_GIVEN: [&str; 4] = ["tls.", "auth.", "kubernetes.", "metastore"];
+const AS_GIVEN: [&str; 5] = ["tls.", "auth.", "backup.", "kubernetes.", "metastore"];
 
 /// The settings with which a master runs.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -154,7 +154,7 @@ fn a_member_whose_directory_was_lost_is_replaced_under_its_id() {
     cluster.start(lost.0, again);
     cluster.run(Duration::from_secs(1));
     let alarms = cluster.nodes[&lost].alarms();
-    assert!(alarms[0].contains("until the member is replaced"), "{alarms:?}");
+    assert!(alarms[0].contains("quorate member replace"), "{alarms:?}");
     cluster.accepted(session, [Change::Replace(lost.0)]);
     cluster.run(Duration::from_secs(1));
     assert_eq!(*cluster.nodes[&lost].identity.standing(), DirectoryStatus::Member);

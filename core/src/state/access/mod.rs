@@ -5,12 +5,13 @@
 
 pub(crate) mod audit;
 mod change;
+pub mod enrollment;
 mod logouts;
 pub(crate) mod owners;
 
 use super::{
     Area,
-    feature::{Feature, Handled, not_mine},
+    feature::{Feature, Handled, Restore, RestoreStep, not_mine},
     records::{Record, require_own_id, set},
     rights::{Rights, Role, Roles, Verdict},
     shared::View,
@@ -19,7 +20,7 @@ use super::{
 use crate::{
     command::{LogCommand, is_bcrypt},
     key_error::KeyError,
-    level::{BCRYPT_LEVEL, DEDICATED_LEVEL, SAFEGUARDS_LEVEL, USERS_LEVEL, V2_LEVEL},
+    level::{BCRYPT_LEVEL, DEDICATED_LEVEL, ENROLLMENT_LEVEL, SAFEGUARDS_LEVEL, USERS_LEVEL, V2_LEVEL},
     refuse::precondition,
     state::boxed::BoxedMap,
 };
@@ -41,6 +42,7 @@ pub struct Access {
     users: BoxedMap<String, Arc<pb::User>>,
     roles: Roles,
     ended_logins: BoxedMap<String, Arc<v2::EndedLogins>>,
+    enrollment: enrollment::Records,
 }
 
 pub(crate) type Tables = Access;
@@ -65,6 +67,14 @@ impl Access {
 
         Some(precondition(format!(
             "role {name} limits executors to labels or projects, which needs feature level {DEDICATED_LEVEL}: revoke that first"
+        )))
+    }
+
+    /// The refusal of a downgrade to programs that could not renew the certificates of the nodes.
+    fn authority_blocker(&self) -> Option<pb::Refusal> {
+        enrollment::Enrollment::new(self, None).authorities()?;
+        Some(precondition(format!(
+            "the cluster has its own CA, which needs feature level {ENROLLMENT_LEVEL} to renew certificates"
         )))
     }
 
@@ -179,6 +189,9 @@ impl Feature for Access {
             LogCommand::EndLogin { request } => {
                 Handled::Answered(logouts::end(&mut txn.with(self), &request))
             }
+            LogCommand::Enrollment { request } => {
+                Handled::Answered(enrollment::apply(&mut txn.with(self), *request))
+            }
             other => not_mine(&other),
         }
     }
@@ -196,18 +209,33 @@ impl Feature for Access {
     }
 
     fn audit(&self, command: &LogCommand, _: bool) -> Option<String> {
-        let LogCommand::Users { change } = command else { return None };
-        Some(audit::users(change))
+        match command {
+            LogCommand::Users { change } => Some(audit::users(change)),
+            LogCommand::Enrollment { request } => enrollment::audit(request),
+            _ => None,
+        }
     }
 
     fn downgrade_blocker(&self, view: &View<'_>, level: u32) -> Option<pb::Refusal> {
         let loses_bcrypt = view.level >= BCRYPT_LEVEL && level < BCRYPT_LEVEL;
         change::downgrade_blocker(self, level)
+            .or_else(|| self.authority_blocker().filter(|_| level < ENROLLMENT_LEVEL))
             .or_else(|| change::bcrypt_blocker(self).filter(|_| loses_bcrypt))
             .or_else(|| {
                 self.limited_executors_blocker()
                     .filter(|_| view.level >= DEDICATED_LEVEL && level < DEDICATED_LEVEL)
             })
+    }
+
+    fn on_restore(&mut self, txn: &mut ApplyTxn<'_>, step: RestoreStep, _: &Restore<'_>) {
+        // The old cluster may have revoked them since.
+        if step == RestoreStep::Fence {
+            enrollment::forget_tokens(&mut txn.with(self), |_| true);
+        }
+    }
+
+    fn check(&self, view: &View<'_>) -> Result<(), String> {
+        enrollment::Enrollment::new(self, view.shared.members.get()).check()
     }
 
     fn leave_level(&mut self, txn: &mut ApplyTxn<'_>, level: u32) {

@@ -77,6 +77,7 @@ fn statistics(tables: &Tables, collection: CollectionId, only: Option<PartitionI
         sums.under_replicated += served.under_replicated;
         sums.loaded_replicas += served.replicas;
         sums.lacking += served.lacking;
+        sums.moving += served.moving;
         sums.colocated += served.colocated;
         sums.rows = sums.rows.saturating_add(totals.rows);
         sums.stored_rows = sums.stored_rows.saturating_add(totals.stored_rows);

@@ -1,11 +1,12 @@
-//! How many tasks of a service serve, and what tasks have asked for.
+//! How many tasks of a service serve, what tasks have asked for, and whether the executors offer that.
 
-use super::{states::may_run, tables::Tables};
+use super::{placement::explain, states::may_run, tables::Tables};
 use crate::{
-    offer::{CPU, MEMORY},
+    offer::{self, CPU, MEMORY, SLOTS},
     types::{JobId, TaskKey},
 };
-use quorate_proto::{v1 as pb, v2};
+use quorate_proto::{message, v1 as pb, v2};
+use std::collections::BTreeMap;
 
 impl Tables {
     /// `None`: the job is no service, or is not meant to run now.
@@ -26,6 +27,48 @@ impl Tables {
             _ => v2::Health::Healthy,
         });
         Some(health)
+    }
+
+    pub(crate) fn is_serving(&self, key: &TaskKey) -> bool {
+        self.jobs.task(key).is_some_and(|task| self.is_up(task))
+    }
+
+    /// An attempt with a readiness check is unready from its placement on, so a later change means that it was ready.
+    pub(crate) fn has_lost_readiness(&self, task: &pb::Task) -> bool {
+        let is_later = |it: &v2::TaskReadiness| !it.failure.is_empty() && it.since_ms > task.online_since_ms;
+        task.state() == pb::TaskState::Online && self.readiness.of(task).is_some_and(is_later)
+    }
+
+    pub(crate) fn why_unplaceable(&self, key: &TaskKey) -> Option<String> {
+        self.jobs.job(&key.job).filter(|job| may_run(job))?;
+        let Some(demand) = self.jobs.demand(&key.job) else {
+            // A submitted job needs only slots.
+            let slots = self.jobs.need(&key.job).slots;
+            return self
+                .fleet
+                .iter()
+                .all(|it| it.slots < slots)
+                .then(|| format!("no executor has {slots} slots"));
+        };
+
+        (!explain::fits_when_idle(self, demand)).then(|| explain::why_not(self, demand, key))
+    }
+
+    pub(crate) fn capacity(&self) -> Vec<v2::Capacity> {
+        let mut resources = BTreeMap::<&str, (u64, u64)>::new();
+        for host in self.scheduler.hosts.iter() {
+            for (name, _) in offer::amounts(&host.record) {
+                let (reserved, offered) = resources.entry(name).or_default();
+                *reserved = reserved.saturating_add(host.total(name) - host.free(name));
+                *offered = offered.saturating_add(host.total(name));
+            }
+        }
+
+        let slots = (SLOTS, (self.jobs.slots.slots_used, self.jobs.slots.slots));
+        let describe = |(name, (reserved, offered)): (&str, _)| {
+            message!(v2::Capacity { resource: name.to_owned(), reserved: reserved, offered: offered })
+        };
+        [slots].into_iter().chain(resources).map(describe).collect()
     }
 
     /// The processors and the memory that the attempt of a task has asked for.

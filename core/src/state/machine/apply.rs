@@ -36,12 +36,15 @@ pub struct ApplyOutcome {
     pub touched: Vec<RecordId>,
     /// Events for the log that operators read.
     pub events: Vec<ClusterEvent>,
+    /// Set if the entry needs an application that the state does not [host](State::host). The state then lacks the
+    /// entry's effects, and must be discarded.
+    pub blocker: Option<String>,
 }
 
 impl ApplyOutcome {
     /// An entry that has changed nothing.
     const fn only(reply: pb::ClientReply) -> Self {
-        Self { reply, touched: Vec::new(), events: Vec::new() }
+        Self { reply, touched: Vec::new(), events: Vec::new(), blocker: None }
     }
 }
 
@@ -138,12 +141,12 @@ impl State {
             None => pb::ClientReply { index: index.0, body: None },
         };
 
-        let Effects { touched, mut events, .. } = effects;
+        let Effects { touched, mut events, blocker, .. } = effects;
         if let Some(action) = action.map(|action| audit::completed(action, &reply)) {
             events.push(ClusterEvent::Audit { index, caller: named.unwrap_or_default(), action, refused });
         }
 
-        ApplyOutcome { reply, touched: touched.into_iter().collect(), events }
+        ApplyOutcome { reply, touched: touched.into_iter().collect(), events, blocker }
     }
 
     /// Checks the lease that a command is going to grant against the caller's limits. Returns the owner to record for it.

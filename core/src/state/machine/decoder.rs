@@ -218,6 +218,7 @@ impl Building {
             user_keys: Store::at(Space::User, header.user_revision),
             records: Store::at(Space::System, header.system_revision),
             sessions: Sessions::default(),
+            application: None,
         };
         contents.user_keys.keep_history(contents.level >= KEYS_LEVEL);
         contents.records.keep_history(contents.level >= KEYS_LEVEL);

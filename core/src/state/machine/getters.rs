@@ -5,7 +5,7 @@ use crate::{
     key_error::KeyError,
     state::{
         JobFacts, RecordId, TaskFacts,
-        access::Access,
+        access::{Access, enrollment::Enrollment},
         keys::KeyStatus,
         rights::{Mode, Rights},
         shared::members::Members,
@@ -105,7 +105,11 @@ impl State {
 
     /// How long an entry has taken that has touched these records, in the unit of [`TURN_RECORDS`](crate::limits::TURN_RECORDS).
     pub(crate) fn effort(&self, touched: &[RecordId]) -> usize {
-        self.tables.jobs.effort(touched)
+        /// So many records of an application take as long to write as that of a task.
+        const APPLICATION_RECORDS: usize = 8;
+
+        let of_application = self.application().map_or(0, |_| touched.len() / APPLICATION_RECORDS);
+        self.tables.jobs.effort(touched) + of_application
     }
 
     /// The same for the end of a lease, before it is applied.
@@ -385,6 +389,52 @@ impl State {
 
     pub(crate) fn image_news(&self, id: ExecutorId, reports: &[v2::ImageReport]) -> Vec<v2::ImageReport> {
         self.tables.jobs.image_news(id, reports)
+    }
+
+    /// What the executors offer and what tasks have reserved: slots first, and then each resource.
+    #[must_use]
+    pub fn capacity(&self) -> Vec<v2::Capacity> {
+        self.tables.jobs.capacity()
+    }
+
+    /// The cluster's own CA, its join tokens, and the nodes that have joined with them.
+    #[must_use]
+    pub fn enrollment(&self) -> Enrollment<'_> {
+        Enrollment::new(self.access(), self.members())
+    }
+
+    /// Whether a master votes, or an executor or a worker is registered under the node's name.
+    #[must_use]
+    pub fn is_working(&self, node: &v2::EnrolledNode) -> bool {
+        let name = node.id.split_once(':').map_or("", |(_, name)| name);
+        let member = self.members().and_then(|all| all.get(NodeId(node.member)));
+
+        match node.role() {
+            v2::NodeRole::Master => member.is_some_and(|it| it.part() == pb::MemberPart::Voter),
+            v2::NodeRole::Executor => self.executors().any(|it| it.name == name),
+            v2::NodeRole::Worker => self.worker_lease(name).is_some(),
+            _ => true,
+        }
+    }
+
+    /// `None`: the job is no service, or is not meant to run now.
+    pub(crate) fn service_health(&self, id: &JobId) -> Option<v2::ServiceHealth> {
+        self.tables.jobs.health(id)
+    }
+
+    /// Whether a task of a service serves.
+    pub(crate) fn is_serving(&self, key: &TaskKey) -> bool {
+        self.tables.jobs.is_serving(key)
+    }
+
+    /// Whether the attempt of a task has passed its readiness check, and has failed it later.
+    pub(crate) fn has_lost_readiness(&self, task: &pb::Task) -> bool {
+        self.tables.jobs.has_lost_readiness(task)
+    }
+
+    /// Why no executor could take a pending task even if it were idle. `None`: one could, or the job is not meant to run now.
+    pub(crate) fn why_unplaceable(&self, key: &TaskKey) -> Option<String> {
+        self.tables.jobs.why_unplaceable(key)
     }
 
     /// The health of each service that is meant to run. This reads all their tasks.

@@ -68,6 +68,9 @@ pub(super) fn is_work(key: &[u8], value: &[u8]) -> bool {
 
     match RecordId::parse(key) {
         Some(Membership | Name(_) | Alarm(_) | Role(_) | Owner(_) | KeyLease(_) | KeyLimits) => false,
+        Some(
+            RecordId::ApplicationRecord(_) | RecordId::ApplicationTimer(_) | RecordId::ApplicationVersion(()),
+        ) => false,
         Some(Lease(_)) => {
             !matches!(pb::Lease::decode(value), Ok(pb::Lease { holder: Some(Holder::Session(_)), .. }))
         }

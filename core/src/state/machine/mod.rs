@@ -1,5 +1,6 @@
 //! The state machine as a whole: it applies entries, and hands each question to the features.
 
+mod application;
 mod apply;
 mod check;
 mod checkpoint;

@@ -102,7 +102,8 @@ fn redacted(rights: &Rights<'_>, kind: &RecordId, value: &[u8]) -> Option<Bytes>
 
         K::Access | K::Alarm(_) | K::EarlyRenewals(()) | K::EndedLogins(_) | K::KeyLease(_) | K::KeyLimits
         | K::LastBackup(()) | K::Membership | K::Name(_) | K::Order(_) | K::Owner(_) | K::Password(_)
-        | K::Role(_) | K::Setting(_) | K::User(_) => return None,
+        | K::Role(_) | K::Setting(_) | K::User(_) | K::ApplicationRecord(_) | K::ApplicationTimer(_)
+        | K::ApplicationVersion(()) | K::Authorities(()) | K::JoinToken(_) | K::EnrolledNode(_) => return None,
 
         K::Bound(_) | K::Channel(_) | K::Collection(_) | K::Deadline(_) | K::Drained(_)
         | K::ExecutorAbsence(_) | K::ExecutorLevel(_) | K::Feed(_) | K::Ids | K::Job(_) | K::JobType(_)

@@ -132,7 +132,7 @@ impl State {
 
             let context = ApplyContext { index: entry.index };
             let applied = naming_panics(entry, || self.apply_proposal(&context, proposal));
-            if let Some(why) = missing_value(&applied.reply) {
+            if let Some(why) = missing_value(&applied.reply).or(applied.blocker.as_deref()) {
                 return Err((entry.index, codec::CodecError(why.to_owned())));
             }
         }

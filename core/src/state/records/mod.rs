@@ -33,6 +33,9 @@ pub(crate) trait Record: Keyed + Coded + Default + PartialEq {
     /// The tables of the feature that owns the record. No other feature can write it.
     type Tables;
 
+    /// False if rules read the record from the system store, so that the tables need no copy.
+    const IS_IN_TABLES: bool = true;
+
     /// Updates the tables after the record was put, or deleted (`None`).
     fn changed(tables: &mut Self::Tables, id: &Self::Id, new: Option<Self>);
 
@@ -74,7 +77,7 @@ pub(crate) fn load<R: Record>(tables: &mut R::Tables, id: &R::Id, value: &[u8]) 
 /// Whether the tables hold the record that is stored as `value`. A missing record equals an empty one.
 pub(crate) fn agrees<R: Record>(tables: &R::Tables, id: &R::Id, value: &[u8]) -> Result<bool, String> {
     let record = R::decoded(value)?;
-    Ok(record == R::stored(tables, id).unwrap_or_default())
+    Ok(!R::IS_IN_TABLES || record == R::stored(tables, id).unwrap_or_default())
 }
 
 /// For [`Record::validate`]: the id inside a record must be the one in its key.

@@ -127,6 +127,27 @@ impl Rights<'_> {
         )
     }
 
+    /// Requires `read backups`. No record has this prefix, so the permission opens nothing else.
+    ///
+    /// # Errors
+    /// The caller lacks the permission.
+    pub fn backups(&self) -> Verdict {
+        let key = Bytes::from_static(b"/_frame/backups/");
+        self.require(
+            || self.covers(Mode::Read, &Span::of(&key, &prefix_end(&key))),
+            || "may not read backups",
+        )
+    }
+
+    /// Requires the right to all records of the application: `Read` for queries, and `Write` for commands.
+    pub(crate) fn application(&self, mode: Mode) -> Verdict {
+        let key = Bytes::from_static(b"/_frame/application/");
+        self.require(
+            || self.covers(mode, &Span::of(&key, &prefix_end(&key))),
+            || format!("may not {} the application", mode.verb()),
+        )
+    }
+
     /// Requires the right to one job.
     pub(crate) fn job(&self, mode: Mode, id: &str) -> Verdict {
         let covers = || self.covers(mode, &Span::of(&Area::Jobs.key(id), &Bytes::new()));

@@ -17,6 +17,7 @@ use crate::{
     refuse::lacks_level,
     types::{ClusterTime, Index, LeaseId, SessionId},
 };
+use quorate_base::host::Hosted;
 use quorate_proto::v1 as pb;
 use sessions::Sessions;
 
@@ -44,6 +45,8 @@ pub(crate) struct Contents {
     pub(crate) user_keys: Store,
     pub(crate) records: Store,
     pub(crate) sessions: Sessions,
+    /// This master's code of the application: the one field that no snapshot holds.
+    pub(crate) application: Option<Hosted>,
 }
 
 impl Default for Contents {
@@ -56,6 +59,7 @@ impl Default for Contents {
             user_keys: Store::new(Space::User),
             records: Store::new(Space::System),
             sessions: Sessions::default(),
+            application: None,
         }
     }
 }
@@ -110,12 +114,22 @@ pub(crate) struct View<'a> {
     pub(crate) records: &'a Store,
     pub(crate) sessions: &'a Sessions,
     pub(crate) shared: &'a SharedTables,
+    pub(crate) application: Option<&'a Hosted>,
 }
 
 impl<'a> View<'a> {
     pub(crate) const fn new(contents: &'a Contents, shared: &'a SharedTables) -> Self {
         let Contents { index, time, level, ref user_keys, ref records, ref sessions, .. } = *contents;
-        Self { index, time, level, user_keys, records, sessions, shared }
+        Self {
+            index,
+            time,
+            level,
+            user_keys,
+            records,
+            sessions,
+            shared,
+            application: contents.application.as_ref(),
+        }
     }
 
     pub(crate) const fn store(&self, space: Space) -> &'a Store {

@@ -347,6 +347,22 @@ impl Client {
         Ok(self.inner.with_retries(self.inner.deadline(), ask).await?.into_inner())
     }
 
+    /// Calls the service that admits nodes and renews their certificates, with retries.
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    #[doc(hidden)]
+    pub async fn enrollment<T, F>(
+        &self,
+        call: impl Fn(v2::enrollment_client::EnrollmentClient<crate::Connection>) -> F + Send + Sync,
+    ) -> Result<T, ClientError>
+    where
+        F: Future<Output = Result<tonic::Response<T>, tonic::Status>> + Send,
+    {
+        let ask = |channel| call(v2::enrollment_client::EnrollmentClient::new(channel));
+        Ok(self.inner.with_retries(self.inner.deadline(), ask).await?.into_inner())
+    }
+
     /// The status of one master. Only one try, because that master may be down.
     ///
     /// # Errors

@@ -3,6 +3,8 @@
 //! A change is applied at most once. If its outcome cannot be known any more, the error says so:
 //! [`ClientError::SessionExpired`] and [`ClientError::Deadline`].
 
+#[cfg(feature = "application")]
+mod application;
 mod call;
 mod catalog;
 mod compat;
@@ -26,6 +28,8 @@ mod streams;
 mod timestamps;
 mod writer;
 
+#[cfg(feature = "application")]
+pub use application::ApplicationError;
 pub use error::ClientError;
 pub use keys::{ask_peer, members_at_peer};
 pub use leases::LockError;

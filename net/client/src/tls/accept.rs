@@ -154,6 +154,12 @@ impl Admitted {
         self.tls.names_users.then_some(&self.common_name)
     }
 
+    /// The certificate's public key, without its algorithm.
+    pub fn public_key(&self) -> Vec<u8> {
+        let parsed = x509_parser::parse_x509_certificate(&self.chain[0]);
+        parsed.map(|(_, it)| it.public_key().subject_public_key.data.to_vec()).unwrap_or_default()
+    }
+
     /// The DNS names and addresses from one of which the client must call. Empty: it may call from anywhere.
     pub fn bound_to(&self) -> Vec<String> {
         if self.tls.shared.options.checks_client_address { hosts(&self.chain[0]) } else { Vec::new() }

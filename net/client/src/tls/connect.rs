@@ -3,6 +3,7 @@
 use super::{
     Material, Tls, TlsError,
     issuers::is_renewal,
+    names,
     words::{self, Side},
 };
 use crate::{
@@ -25,7 +26,7 @@ use std::{
     sync::Arc,
     task::{Context, Poll},
 };
-use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadBuf};
 use tokio_rustls::{TlsConnector, client::TlsStream};
 use tonic::codegen::{Service, StdError};
 
@@ -81,6 +82,33 @@ impl Connector {
                 sleep(TLS_RELOAD).await;
             }
         }
+    }
+
+    /// Opens a new connection, and returns the common name of the server's certificate and its end in Unix milliseconds.
+    #[doc(hidden)]
+    pub async fn certificate_at(&self, address: &str) -> Result<(String, u64), String> {
+        let explain = |error| words::of_handshake(&error, Side::Server).unwrap_or_else(|| error.to_string());
+        let mut connection = self.handshake(address).await.map_err(explain)?;
+
+        let own = connection.stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
+        let described = own.and_then(|der| {
+            let (_, parsed) = x509_parser::parse_x509_certificate(der).ok()?;
+            Some((
+                names::common_name(der).unwrap_or_default(),
+                parsed.validity().not_after.timestamp().unsigned_abs() * 1_000,
+            ))
+        });
+
+        // The server should not log a broken connection.
+        drop(connection.stream.shutdown().await);
+        described.ok_or_else(|| "it shows no valid certificate".to_owned())
+    }
+
+    /// The certificates that it uses.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn tls(&self) -> &Tls {
+        &self.tls
     }
 
     async fn handshake(&self, address: &str) -> io::Result<Outgoing> {

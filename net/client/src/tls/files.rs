@@ -174,6 +174,7 @@ pub(super) struct Material {
     /// The verifier of servers, if it matches names as Go does.
     pub(super) go_verifier: Option<Arc<Verifier>>,
     pub(super) own: Option<Arc<CertifiedKey>>,
+    pub(super) authorities: Vec<CertificateDer<'static>>,
     /// When the first certificate expires that a handshake needs, in Unix seconds.
     pub(super) ends: i64,
     /// For how many seconds that certificate was issued.
@@ -299,6 +300,7 @@ impl Material {
             verifier: of_clients(false),
             go_verifier: verifier.filter(|_| options.matches_names_as_go && !options.trusts_any_server),
             own,
+            authorities: ca.as_ref().map(|ca| ca.all("CERTIFICATE")).transpose()?.unwrap_or_default(),
             ends: first_to_expire.as_ref().map_or(0, |it| it.not_after.timestamp()),
             lifetime: first_to_expire.map_or(0, |it| it.not_after.timestamp() - it.not_before.timestamp()),
             replaced: OnceLock::new(),

@@ -182,6 +182,15 @@ impl Tls {
         self.current().ends
     }
 
+    /// The process's own certificate and those of its CAs, as they are in use now, in DER format.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn certificates(&self) -> (Vec<u8>, Vec<Vec<u8>>) {
+        let material = self.current();
+        let own = material.chain().first().map(|it| it.to_vec()).unwrap_or_default();
+        (own, material.authorities.iter().map(|it| it.to_vec()).collect())
+    }
+
     /// Whether the files have changed and cannot be used, so that older contents are still in use.
     #[doc(hidden)]
     pub fn is_stale(&self) -> bool {

@@ -247,6 +247,11 @@ pub trait Machine: Send + Sync + 'static {
     fn exit_asked(&self) -> impl Future<Output = ()> + Send {
         std::future::pending()
     }
+
+    /// Stores the output that has been read from surviving attempts, and leaves all further output to their guards.
+    fn release_output(&self) -> impl Future<Output = ()> + Send {
+        std::future::ready(())
+    }
 }
 
 /// A guard on its way to the executor's next program.

@@ -52,6 +52,9 @@ pub use logs::LogStore;
 #[doc(hidden)]
 pub use runtime::{ExecutorParts, run_executor};
 #[cfg(not(madsim))]
+#[doc(hidden)]
+pub use system::check_data_directory;
+#[cfg(not(madsim))]
 pub use system::{
     AgentRuntimeConfig, CgroupChoice, GuardCommand, Guarded, HostConfig, Left, ObjectStore, Restart,
     RestartStep, ignores_hangup, own_address, remove_tree, run_agent, run_agent_on, run_agent_with,

@@ -224,6 +224,7 @@ impl<H: Machine, M: MasterLink> Runtime<H, M> {
             }
             if has_stopped {
                 self.store_last_results().await;
+                self.shared.machine.release_output().await;
                 return Ok(());
             }
 

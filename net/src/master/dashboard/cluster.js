@@ -3,6 +3,7 @@
 import { call } from "./api.js";
 import { action, badge, count, duration, gauge, h, heading, number, search, size, time, word } from "./dom.js";
 import { findingsPanel } from "./findings.js";
+import { capacityPanel, charts, lastBackup } from "./load.js";
 import { area, may } from "./rights.js";
 import { Table } from "./table.js";
 /** @import { Tone, View } from "./dom.js" */
@@ -118,6 +119,7 @@ function figures() {
     figure("Executors", number(newest?.executors ?? "?")),
     figure("Jobs", number(newest?.jobs ?? "?")),
     figure("Keys", number(newest?.keys ?? "?")),
+    figure("Last backup", lastBackup()),
     figure("Feature level", number(newest?.feature_level ?? "?")));
 }
 
@@ -177,6 +179,8 @@ export function clusterView() {
     body: () => [
       findingsPanel(),
       figures(),
+      charts(),
+      capacityPanel(),
       masters.draw(overview.masters),
       raised.draw(alarms(), alarms().length > 0 && disarm()),
       machines.draw(overview.masters.filter(({ status }) => status)),

@@ -4,7 +4,7 @@ import { usageText } from "./amounts.js";
 import { BATCH_REQUESTS, Code, Failure, PAGE_ITEMS, call, readMany, stream } from "./api.js";
 import { Details, TONES, controls, hasEnded, nextRun, phase, stateBadge, trouble, withChildrenBelow } from "./applied.js";
 import { isService, options, program, typeOf } from "./definition.js";
-import { action, badge, button, buttons, code, count, duration, facts, gauge, h, heading, link, notice, number } from "./dom.js";
+import { action, badge, button, buttons, chooser, code, count, duration, facts, gauge, h, heading, link, notice, number } from "./dom.js";
 import { parameter, refresh, search, setParameter, shorten, time, word } from "./dom.js";
 import { learnNames, linkToExecutor } from "./executor-names.js";
 import { Output } from "./output.js";
@@ -39,6 +39,8 @@ const WATCHED_RANGES = 16;
 /** Jobs whose definitions are read at the same time. A browser has six connections to a master. */
 const READ_AT_ONCE = 4;
 const STATES = ["created", "running", "failed", "finished", "canceling", "canceled"];
+const HIDDEN_AT_ONCE = 20;
+const HEALTHS = ["healthy", "degraded", "down"];
 /** These get a button only while a job is in them. */
 const RARE_STATES = ["waiting", "scheduled", "rolling", "paused", "halted", "failing"];
 
@@ -298,8 +300,17 @@ export function jobsView() {
       { title: "Action", kind: "actions", cell: ({ job }) => cancelOrDelete(job, mirror.jobs.get(job.progress?.parent ?? "")) },
     ],
   });
+  let turn = 0;
+  /** A service that the health filter hides may come to match it, so such services are read in turns. */
+  function nextHidden() {
+    const hidden = parameter("health") ? jobs.filter(({ job }) => job.health && healthOf(job) !== parameter("health")) : [];
+    turn = turn < hidden.length ? turn + HIDDEN_AT_ONCE : HIDDEN_AT_ONCE;
+    return hidden.slice(turn - HIDDEN_AT_ONCE, turn);
+  }
+  const withHealth = () => (parameter("health") ? jobs.filter(({ job }) => healthOf(job) === parameter("health")) : jobs);
+  const healthChooser = () => chooser("Health", "health", [["", "any health"], ...HEALTHS.map((health) => [health, health])]);
   /** @param {string} state empty for all */
-  const inState = (state) => (state ? jobs.filter(({ job }) => phase(job) === state) : jobs);
+  const inState = (state) => (state ? withHealth().filter(({ job }) => phase(job) === state) : withHealth());
   /** @param {string} state */
   const isOffered = (state) => parameter("state") === state || inState(state).length > 0;
   /** @param {string} state */
@@ -310,12 +321,14 @@ export function jobsView() {
   return {
     async load(signal) {
       // A job's record does not change with its tasks, so those on the page are read each time.
-      await mirror.update(table.shown.filter(({ job }) => !mirror.live || !hasEnded(job)).map(({ job }) => job.id), signal);
+      const shown = table.shown.filter(({ job }) => !mirror.live || !hasEnded(job));
+      await mirror.update([...new Set([...nextHidden(), ...shown].map(({ job }) => job.id))], signal);
       jobs = withChildrenBelow([...mirror.jobs.values()].sort((a, b) => Number(b.job.created_index) - Number(a.job.created_index)));
       if (parameter("project")) jobs = jobs.filter(({ job }) => project(job) === parameter("project"));
       if (mirror.pending) refresh();
     },
-    head: () => heading(parameter("project") ? `Jobs in project ${parameter("project")}` : "Jobs", search("Search id, command, reason")),
+    head: () => heading(parameter("project") ? `Jobs in project ${parameter("project")}` : "Jobs",
+      healthChooser(), search("Search id, command, reason")),
     body: () => [
       h("div", { class: "bar", role: "group", "aria-label": "State" }, ...["", ...STATES, ...RARE_STATES.filter(isOffered)].map(filter)),
       table.draw(inState(parameter("state")),

@@ -4,6 +4,7 @@ import { Code, Failure } from "./api.js";
 import { loadOverview, overview } from "./cluster.js";
 import { badge, button, empty, h, heading, notice, part, patch, time } from "./dom.js";
 import { hasFindings, loadFindings, verdict, worstFinding } from "./findings.js";
+import { loadActivity } from "./load.js";
 import { hasToken, logOut, loginForm } from "./login.js";
 import { areRightsKnown, loadRights } from "./rights.js";
 import { ROUTES, home, mayOpen } from "./routes.js";
@@ -94,6 +95,7 @@ const access = new Poller(async () => {
 /** These need a leader too. */
 const ticks = new Poller(loadTicks, PAUSE.mostMs);
 const findings = new Poller(loadFindings, PAUSE.mostMs, PAUSE.findingsLeastMs);
+const activity = new Poller(loadActivity, PAUSE.mostMs, PAUSE.findingsLeastMs);
 /** The address of each list as it was left, with its search. @type {Map<string, string>} */
 const lists = new Map();
 /** How far each address was scrolled when it was left. @type {Map<string, number>} */
@@ -128,8 +130,8 @@ function open() {
 }
 
 function startOrStop() {
-  for (const poller of new Set([frame, access, findings, ticks, current.poller])) {
-    const isIdle = poller === ticks && current.route?.name !== "segments";
+  for (const poller of new Set([frame, access, findings, ticks, activity, current.poller])) {
+    const isIdle = (poller === ticks && current.route?.name !== "segments") || (poller === activity && current.route?.name !== "cluster");
     if (isIdle || document.hidden || mustLogIn()) poller.stop();
     else poller.start();
   }

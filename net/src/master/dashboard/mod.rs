@@ -16,5 +16,5 @@ pub(super) const FILES: &[(&str, &str, &str)] = files! {
     "text/javascript; charset=utf-8": "main.js" "api.js" "dom.js" "table.js" "cluster.js" "executors.js" "jobs.js" "segments.js" "keys.js"
         "migration.js" "applied.js" "definition.js" "routes.js" "rights.js" "ranges.js" "users.js" "sources.js" "source-actions.js"
         "projects.js" "amounts.js" "configuration.js" "participants.js" "ticks.js" "channels.js" "query-nodes.js" "places.js"
-        "findings.js" "output.js" "versions.js" "login.js" "executor-names.js";
+        "findings.js" "output.js" "versions.js" "login.js" "executor-names.js" "load.js" "file-keys.js";
 };

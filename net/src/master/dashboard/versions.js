@@ -3,6 +3,7 @@
 import { quantity } from "./amounts.js";
 import { Code, bytesOf, call, nullFor } from "./api.js";
 import { chooser, code, empty, h, notice, panel, parameter } from "./dom.js";
+import { asInFile } from "./file-keys.js";
 /** @import { Job } from "./jobs.js" */
 
 /** @typedef {{version: number, fields: Map<string, string>}} Version */
@@ -78,7 +79,7 @@ export class Versions {
     for (const version of [...chosen("from"), chosen("version").at(0) ?? current]) {
       const read = () => call("/v2/jobs/get-version", { id: job.id, version }).catch(nullFor(Code.NOT_FOUND));
       const definition = version === current ? job.definition : await read();
-      if (definition) shown.push({ version, fields: new Map(flatten(definition, "")) });
+      if (definition) shown.push({ version, fields: new Map(flatten(definition, "").map(asInFile)) });
     }
     this.#all = all;
     this.#shown = shown;

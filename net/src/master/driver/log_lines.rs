@@ -65,6 +65,12 @@ pub(crate) fn write(node: NodeId, event: &ClusterEvent) {
         ClusterEvent::CheckpointBehind => {
             warn!(%node, "a checkpoint is far behind, so another master is asked to lead: look at the disk");
         }
+        ClusterEvent::ApplicationUpgraded(it) => {
+            info!(%node, name = it.name, version = it.version, "the cluster runs a new version of its application");
+        }
+        ClusterEvent::ApplicationEventFailed(it) => {
+            error!(%node, event = ?it.key, failure = ?it.failure, "the application cannot handle an event, which will be tried again");
+        }
         event => write_fleet(node, event),
     }
 }

@@ -8,6 +8,7 @@ use crate::{
         services::{Etcd, Link, port::Port},
     },
     shared::{
+        issuing,
         rt::{Listener, select},
         serving::{
             connection::Incoming,
@@ -18,6 +19,7 @@ use crate::{
     tls::Admitted,
 };
 use futures::{FutureExt as _, StreamExt as _, future};
+use quorate_core::state::enrollment::role_of;
 use std::sync::{Arc, Mutex};
 
 /// Serves one client port until the node stops and the port's connections have ended.
@@ -38,6 +40,9 @@ pub(super) async fn serve(
             may_be_master: stream.certificate.as_ref().is_some_and(|shown| {
                 port.security.peers.as_ref().is_none_or(|peers| peers.objection(shown).is_none())
             }),
+            node_key: (stream.certificate.as_ref())
+                .filter(|shown| shown.user().and_then(role_of).is_some())
+                .map(|shown| issuing::hash(&shown.public_key())),
             only_probes,
         });
         let port = Arc::clone(&port);

@@ -27,6 +27,8 @@ pub use scrub::{SCRUB_PAUSE, SCRUB_RATE, ScrubOptions, round as scrub_round};
 
 pub use crate::master::security::Security;
 #[doc(hidden)]
+pub use crate::master::services::{Backups, Encryption, Encryptor};
+#[doc(hidden)]
 pub use crate::shared::serving::{grpc_port::serve_grpc, http::PortLimits};
 
 use crate::{
@@ -49,14 +51,15 @@ use crate::{
     },
     shared::{
         limits::{
-            BATCH_BYTES, CALL_TIMEOUT, DECODE_BYTES, SAVE_RETRY, SERVER_DRAIN, STREAM_DECODE_BYTES,
-            TAPE_FLUSH, WATCH_BEHIND,
+            BATCH_BYTES, CALL_TIMEOUT, DECODE_BYTES, EXECUTOR_CHECK_PERIOD, SAVE_RETRY, SERVER_DRAIN,
+            STREAM_DECODE_BYTES, TAPE_FLUSH, WATCH_BEHIND,
         },
         rt::{self, Finished, JoinHandle, Listener, Tasks, broadcast, mpsc, oneshot, timeout},
         serving::released::Readable,
     },
     storage::{Disk, Helper, OpenError, SnapshotStore, SpaceLimits},
 };
+use quorate_application::Hosted;
 use quorate_core::{
     Config, Node,
     contract::{ConfigError, Recovered, StopReason},
@@ -76,8 +79,8 @@ use quorate_proto::{
         users_server::UsersServer, values_server::ValuesServer, workers_server::WorkersServer,
     },
     v2::{
-        self, doctor_server::DoctorServer, histories_server::HistoriesServer,
-        state_copies_server::StateCopiesServer,
+        self, doctor_server::DoctorServer, evidence_server::EvidenceServer,
+        histories_server::HistoriesServer, state_copies_server::StateCopiesServer,
     },
 };
 
@@ -174,6 +177,7 @@ pub struct RunningNode {
     tape: Option<Finished>,
     servers: Tasks,
     port: Arc<Port>,
+    overview: OverviewService,
     client_limits: PortLimits,
     /// The services of the peer port.
     peer_routes: Routes,
@@ -203,7 +207,22 @@ pub fn start_node_with<L: LogWriter, S: SnapshotFiles>(
     parts: NodeParts<L, S>,
     security: Security,
 ) -> Result<RunningNode, ServerError> {
-    assemble(parts, None, security, PortLimits::CLIENTS, v2::Provenance::default())
+    start_node_hosting(None, None, parts, security)
+}
+
+/// Like [`start_node_with`], with a user's application, and with the lease of external mode.
+///
+/// # Errors
+/// As [`start_node`].
+#[doc(hidden)]
+pub fn start_node_hosting<L: LogWriter, S: SnapshotFiles>(
+    application: Option<Hosted>,
+    lease: Option<&super::metastore::Lease>,
+    parts: NodeParts<L, S>,
+    security: Security,
+) -> Result<RunningNode, ServerError> {
+    let tenure = lease.map(super::metastore::Lease::tenure);
+    assemble(parts, application, tenure, security, PortLimits::CLIENTS, v2::Provenance::default())
 }
 
 /// Like [`start_node_with`]. With the lease of external mode, the node stops when that ends.
@@ -217,18 +236,13 @@ pub fn start_node_under<L: LogWriter, S: SnapshotFiles>(
     parts: NodeParts<L, S>,
     security: Security,
 ) -> Result<RunningNode, ServerError> {
-    assemble(
-        parts,
-        lease.map(super::metastore::Lease::tenure),
-        security,
-        PortLimits::CLIENTS,
-        v2::Provenance::default(),
-    )
+    start_node_hosting(None, lease, parts, security)
 }
 
 /// Starts the threads, the servers and the driver of a node. `tenure` is given in external mode.
 fn assemble<L: LogWriter, S: SnapshotFiles>(
     parts: NodeParts<L, S>,
+    application: Option<Hosted>,
     tenure: Option<Tenure>,
     security: Security,
     client_limits: PortLimits,
@@ -295,7 +309,7 @@ fn assemble<L: LogWriter, S: SnapshotFiles>(
     let takeover = TakeoverService::new(handle.clone());
     let peer_routes = peer_services(&overview, &handle, takeover.clone());
     servers.spawn(serve_peers(peer_routes.clone(), peer_listener, handle.clone()));
-    let port = open_port(&mut servers, overview, &handle, timing.request_timeout);
+    let port = open_port(&mut servers, overview.clone(), &handle, timing.request_timeout);
     serve_first_port(&mut servers, &port, client_listener, client_limits, &handle);
 
     let peers = Links::new(identity.node, lanes.clone(), directory, Arc::clone(&work), to_peers);
@@ -329,7 +343,7 @@ fn assemble<L: LogWriter, S: SnapshotFiles>(
     let (recorder, tape) = tape.map_or((None, None), |(recorder, tape)| (Some(recorder), tape));
 
     let node = if is_full {
-        Node::start(config, recovered, seed, now, checkpoint_bytes)
+        Node::start_hosting(application, config, recovered, seed, now, checkpoint_bytes)
     } else {
         tracing::warn!(
             "the source of the tape is not full: this master keeps its cluster at feature level 9"
@@ -350,6 +364,7 @@ fn assemble<L: LogWriter, S: SnapshotFiles>(
         tape,
         servers,
         port,
+        overview,
         client_limits,
         peer_routes,
         peer_channels,
@@ -364,6 +379,25 @@ impl RunningNode {
     #[must_use]
     pub fn handle(&self) -> NodeHandle {
         self.handle.clone()
+    }
+
+    /// The means by which the master's process takes backups.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn backups(&self) -> Backups {
+        Backups::new(&self.overview.api)
+    }
+
+    /// Has the master call its executors regularly while it leads, so that its metrics show closed ports and expiring
+    /// certificates.
+    #[doc(hidden)]
+    pub fn check_executors(&mut self) {
+        let (overview, node) = (self.overview.clone(), self.handle());
+        self.servers.spawn(async move {
+            while timeout(EXECUTOR_CHECK_PERIOD, node.stopped()).await.is_none() {
+                overview.call_executors().await;
+            }
+        });
     }
 
     /// Serves peers at one more address.
@@ -476,6 +510,8 @@ fn peer_services(overview: &OverviewService, node: &NodeHandle, takeover: Takeov
         .add_service(StateCopiesServer::new(CopiesService::new(node.clone())))
         .add_service(ValuesServer::new(ValuesService(node.clone())).max_decoding_message_size(BATCH_BYTES))
         .add_service(DoctorServer::new(OverviewService { api: api.clone(), ..overview.clone() }))
+        .add_service(EvidenceServer::new(overview.clone()))
+        .add_service(v2::overview_server::OverviewServer::new(overview.clone()))
         .add_service(OverviewServer::new(OverviewService { api, ..overview.clone() }))
 }
 
@@ -495,6 +531,7 @@ fn open_port(
         .add_service(HealthServer::new(HealthService::new(node.clone())))
         .add_service(UsersServer::new(api.clone()))
         .add_service(DoctorServer::new(overview.clone()))
+        .add_service(v2::overview_server::OverviewServer::new(overview.clone()))
         .add_service(OverviewServer::new(overview.clone()));
 
     let port = Arc::new(Port::new(overview, services, request_timeout));
@@ -540,6 +577,7 @@ fn services(api: Api) -> Routes {
         .add_service(v2::participants_server::ParticipantsServer::new(api.clone()))
         .add_service(v2::query_nodes_server::QueryNodesServer::new(api.clone()))
         .add_service(v2::volumes_server::VolumesServer::new(api.clone()))
+        .add_service(v2::application_server::ApplicationServer::new(api.clone()))
         .add_service(v2::backups_server::BackupsServer::new(api.clone()))
         .add_service(v2::simulations_server::SimulationsServer::new(api.clone()))
         .add_service(v2::routes_server::RoutesServer::new(api.clone()))

@@ -22,6 +22,7 @@ use crate::{
     },
     tls::Acceptor,
 };
+use quorate_application::Hosted;
 use quorate_core::{
     Config,
     contract::{LogBytes, Recovered},
@@ -31,7 +32,7 @@ use quorate_proto::v2::Provenance;
 use std::{
     num::NonZeroU32,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, atomic::Ordering},
 };
 
 /// The configuration of a master.
@@ -74,6 +75,8 @@ pub struct ServerOptions {
     pub client_pings: Option<(Duration, Duration)>,
     /// With this, the values of keys are in files, and take so much memory. Without it, or with a tape, new ones stay in memory.
     pub value_memory: Option<ValueMemory>,
+    /// A user's own state machine. A master with one cannot record a tape.
+    pub application: Option<Hosted>,
 }
 
 /// Runs a master until `shutdown` resolves, or it stops for good.
@@ -117,6 +120,7 @@ pub async fn start_master(config: ServerConfig, options: ServerOptions) -> Resul
         clients_wait_for_leader,
         client_pings,
         value_memory,
+        application,
     } = options;
     let mut limits = PortLimits::CLIENTS;
     limits.waits_for_leader = clients_wait_for_leader;
@@ -127,7 +131,8 @@ pub async fn start_master(config: ServerConfig, options: ServerOptions) -> Resul
     }
 
     match (
-        start_parts(config, security, limits, probes_listen, metastore.as_ref(), value_memory).await,
+        start_parts(config, security, limits, probes_listen, metastore.as_ref(), value_memory, application)
+            .await,
         metastore,
     ) {
         (Ok(mut node), metastore) => {
@@ -149,12 +154,17 @@ async fn start_parts(
     probes_listen: Option<String>,
     metastore: Option<&Metastore>,
     value_memory: Option<ValueMemory>,
+    application: Option<Hosted>,
 ) -> Result<RunningNode, Failures> {
     let ServerConfig { mut core, data_dir, peer_listen, client_listen, insecure, space, scrub, tape } =
         config;
     // A placeholder: the directory's id is not known yet, and 0 is invalid.
     core.storage = StorageId(1);
     core.validate()?;
+    if let Some(tape) = tape.as_ref().filter(|_| application.is_some()) {
+        let source = std::io::Error::other("a tape cannot be replayed without the master's application");
+        return Err(ServerError::Tape { path: tape.file.clone(), source }.into());
+    }
 
     // An etcd has little space, so a log that is kept there is compacted sooner.
     if metastore.is_some() {
@@ -226,13 +236,16 @@ async fn start_parts(
     let scrubbed = log.snapshots();
     let parts =
         NodeParts { config, recovered, seed, log, helper, snapshots, peer_listener, client_listener, tape };
-    let mut node = assemble(parts, metastore.map(Metastore::tenure), security, client_limits, provenance)?;
+    let tenure = metastore.map(Metastore::tenure);
+    let mut node = assemble(parts, application, tenure, security, client_limits, provenance)?;
     probes.into_iter().for_each(|listener| node.serve_probes(listener));
 
     if let Some(origin) = origin {
         node.handle().comes_from(origin.from);
     }
     node.look_after(disk, space, scrubbed, scrub)?;
+    node.check_executors();
+    node.handle().work().damaged_files.fetch_add(opens_again.into(), Ordering::Relaxed);
     Ok(node)
 }
 

@@ -3,7 +3,7 @@
 use super::{Api, BoxStream, refuse};
 use crate::{
     errors::status_of,
-    master::driver::audit,
+    master::driver::{NodeHandle, audit},
     shared::{
         limits::{BACKUP_POLL, BACKUP_STALL, BACKUP_WAIT, BACKUPS, CALL_TIMEOUT, STREAM_QUEUE},
         rt::{self, Instant, OwnedSemaphorePermit, mpsc, oneshot, select, timeout},
@@ -26,7 +26,7 @@ use quorate_proto::{
     v1::{self as pb, RefusalCode},
     v2,
 };
-use std::sync::Arc;
+use std::{fmt, sync::Arc};
 use tonic::{Request, Response, Status};
 
 /// The kind of file that a client gets.
@@ -41,6 +41,8 @@ pub(super) enum Format {
     /// Of this master's state as it is.
     Stale,
     Etcd,
+    /// For this master's own schedule, which tells the cluster of it only after reading it back.
+    Scheduled,
 }
 
 impl Format {
@@ -49,7 +51,7 @@ impl Format {
         match self {
             Self::Own { reads_level } => reads_level >= level,
             Self::Bare | Self::Etcd => true,
-            Self::Stale => false,
+            Self::Stale | Self::Scheduled => false,
         }
     }
 }
@@ -73,12 +75,7 @@ pub(super) async fn start_as(api: &Api, format: Format) -> Result<BoxStream<Part
     let (index, _) = api.ask(pb::ListMembersRequest { stale: is_stale }).await?;
     let snapshot = caught_up(api, Index(index)).await?;
 
-    snapshot
-        .state
-        .access()
-        .rights(api.caller())
-        .and_then(|it| it.root())
-        .map_err(|refused| status_of(&refused))?;
+    let encryptor = authorize(api, &snapshot.state, format)?;
 
     if matches!(format, Format::Etcd) && snapshot.state.feature_level() < KEYS_LEVEL {
         let message = format!("etcd's format needs feature level {KEYS_LEVEL}: use `quorate snapshot save`");
@@ -97,19 +94,20 @@ pub(super) async fn start_as(api: &Api, format: Format) -> Result<BoxStream<Part
     // Programs of lower levels refuse a label, and must be able to restore the current backups of their level.
     let level = snapshot.state.feature_level();
     let is_recent = level >= V2_LEVEL;
-    let has_label = is_stale || (is_recent && matches!(format, Format::Own { reads_level: V2_LEVEL.. }));
+    let has_label = is_stale
+        || (is_recent && matches!(format, Format::Own { reads_level: V2_LEVEL.. } | Format::Scheduled));
     let label = has_label.then(|| BackupLabel { wall_ms: rt::wall_ms(), is_stale });
     let recorder = (is_recent && format.counts_at(level)).then(|| api.as_master());
 
     let me = api.node.identity();
     let identity = Identity::new(me.cluster, me.node, me.storage);
     let (sender, stream) = mpsc::channel(STREAM_QUEUE);
-    let upload = Upload { api: api.clone(), sender, _permit: permit };
+    let mut upload = Upload { api: api.clone(), sender, encryptor, _permit: permit };
     let (tell, sent) = oneshot::channel();
     let send = async move {
         let header = SnapshotHeader { identity, at: snapshot.at };
         let is_whole = match format {
-            Format::Own { .. } | Format::Bare | Format::Stale => {
+            Format::Own { .. } | Format::Bare | Format::Stale | Format::Scheduled => {
                 upload.send_own(header, &snapshot.state, label).await
             }
             Format::Etcd => upload.send_as_etcd(header, &snapshot.state).await,
@@ -126,6 +124,80 @@ pub(super) async fn start_as(api: &Api, format: Format) -> Result<BoxStream<Part
     Ok(rt::stream_of(stream).chain(end).boxed())
 }
 
+/// A backup has the keys that sign tokens and certificates, so whoever reads one can become root. A caller with only
+/// `read backups` therefore gets it encrypted.
+fn authorize(api: &Api, state: &State, format: Format) -> Result<Option<Box<dyn Encryptor>>, Status> {
+    let rights = state.access().rights(api.caller()).map_err(|refused| status_of(&refused))?;
+    let Err(not_root) = rights.root() else { return Ok(None) };
+    if !matches!(format, Format::Own { .. } | Format::Stale) || rights.backups().is_err() {
+        return Err(status_of(&not_root));
+    }
+
+    let message =
+        "a user without the role root gets only encrypted backups: set backup.recipients on this master";
+    let encryption = api.encryption.get().ok_or_else(|| refuse(RefusalCode::Precondition, message))?;
+    Ok(Some(encryption.begin()))
+}
+
+/// Encrypts backups to the keys of their readers.
+pub trait Encryption: fmt::Debug + Send + Sync {
+    /// Begins one file.
+    fn begin(&self) -> Box<dyn Encryptor>;
+}
+
+/// Encrypts one file.
+pub trait Encryptor: Send {
+    /// Takes the next bytes, and returns as much of the encrypted file as is ready.
+    fn encrypt(&mut self, bytes: &[u8]) -> Vec<u8>;
+    /// Returns the rest of the encrypted file.
+    fn finish(self: Box<Self>) -> Vec<u8>;
+}
+
+/// Lets the process of a master take backups on a schedule.
+#[derive(Clone, Debug)]
+pub struct Backups(Api);
+
+impl Backups {
+    pub(crate) fn new(api: &Api) -> Self {
+        Self(api.as_master())
+    }
+
+    /// The master.
+    #[must_use]
+    pub fn node(&self) -> &NodeHandle {
+        &self.0.node
+    }
+
+    /// Enables backups by callers without the role root. Only the first call has an effect.
+    pub fn encrypt_with(&self, encryption: Box<dyn Encryption>) {
+        self.0.encryption.get_or_init(|| encryption);
+    }
+
+    /// Streams the bytes of a backup with all that is committed now.
+    ///
+    /// # Errors
+    /// There is no leader, or this master is behind or streams too many backups.
+    pub async fn stream(&self) -> Result<BoxStream<Vec<u8>>, Status> {
+        Ok(start_as(&self.0, Format::Scheduled).await?.map_ok(|part| part.data).boxed())
+    }
+
+    /// Tells the cluster that a backup is complete.
+    pub async fn record(&self) {
+        record(&self.0).await;
+    }
+
+    /// Shows the state of the schedule to `doctor` and in the metrics.
+    pub fn report(&self, schedule: v2::BackupSchedule) {
+        *rt::lock(&self.0.node.view().backup_schedule) = Some(schedule);
+    }
+}
+
+async fn record(api: &Api) {
+    if !matches!(timeout(CALL_TIMEOUT, api.ask_v2(v2::NoteBackupRequest::default())).await, Some(Ok(_))) {
+        tracing::warn!("a backup is whole, but the cluster could not be told of it");
+    }
+}
+
 /// Runs when the client has taken the last part, and tells the cluster of the backup.
 async fn finish(is_whole: oneshot::Receiver<bool>, recorder: Option<Api>) -> Result<(), Status> {
     // A snapshot that is cut off must end in an error, because etcd's tools cannot see that the trailer is missing.
@@ -133,10 +205,8 @@ async fn finish(is_whole: oneshot::Receiver<bool>, recorder: Option<Api>) -> Res
         return Err(refuse(RefusalCode::Unavailable, "the snapshot was cut off: save it again"));
     }
 
-    if let Some(api) = recorder
-        && !matches!(timeout(CALL_TIMEOUT, api.ask_v2(v2::NoteBackupRequest::default())).await, Some(Ok(_)))
-    {
-        tracing::warn!("a backup is whole, but the cluster could not be told of it");
+    if let Some(api) = recorder {
+        record(&api).await;
     }
     Ok(())
 }
@@ -176,13 +246,14 @@ pub(super) async fn caught_up(api: &Api, index: Index) -> Result<Snapshot, Statu
 struct Upload {
     api: Api,
     sender: mpsc::Sender<Result<Part, Status>>,
+    encryptor: Option<Box<dyn Encryptor>>,
     _permit: OwnedSemaphorePermit,
 }
 
 impl Upload {
     /// Sends the whole snapshot. Returns false if it ends without its trailer: the client accepted nothing for
     /// too long, or the node stopped.
-    async fn send_own(&self, header: SnapshotHeader, state: &State, label: Option<BackupLabel>) -> bool {
+    async fn send_own(&mut self, header: SnapshotHeader, state: &State, label: Option<BackupLabel>) -> bool {
         let (mut writer, bytes) = FrameWriter::begin(&header);
         if !self.send(bytes, 0).await {
             return false;
@@ -201,11 +272,18 @@ impl Upload {
 
         let mut end = writer.finish();
         end.extend(label.into_iter().flat_map(BackupLabel::encode));
-        self.send(end, 0).await
+        if !self.send(end, 0).await {
+            return false;
+        }
+
+        match self.encryptor.take() {
+            Some(encryptor) => self.send(encryptor.finish(), 0).await,
+            None => true,
+        }
     }
 
     /// Like [`send_own`](Self::send_own), for a file that etcd restores.
-    async fn send_as_etcd(&self, header: SnapshotHeader, state: &State) -> bool {
+    async fn send_as_etcd(&mut self, header: SnapshotHeader, state: &State) -> bool {
         let mut hashes = state.access().users().filter(|it| !it.password_hash.is_empty());
         if let Some(user) = hashes.find(|it| !is_bcrypt(&it.password_hash)) {
             tracing::warn!(
@@ -230,12 +308,16 @@ impl Upload {
     }
 
     /// Tells the client why the snapshot ends here. Returns false.
-    async fn fail(&self, error: ValueError) -> bool {
+    async fn fail(&mut self, error: ValueError) -> bool {
         timeout(BACKUP_STALL, self.sender.send(Err(status_of(&error.into())))).await;
         false
     }
 
-    async fn send(&self, data: Vec<u8>, remaining: u64) -> bool {
+    async fn send(&mut self, mut data: Vec<u8>, remaining: u64) -> bool {
+        if let Some(encryptor) = &mut self.encryptor {
+            data = encryptor.encrypt(&data);
+        }
+
         let part = self.sender.send(Ok(Part { data, remaining }));
         let sent = select! {
             biased;

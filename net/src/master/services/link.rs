@@ -15,6 +15,8 @@ pub(crate) struct Link {
     pub(crate) needs_password: bool,
     /// The connection's certificate may be a master's, and so needs no user: a joining master asks for the members with it.
     pub(crate) may_be_master: bool,
+    /// The hash of the certificate's key, if the certificate has a name such as those of enrolled nodes.
+    pub(crate) node_key: Option<bytes::Bytes>,
     /// The connection's port serves only probes and metrics, to everybody.
     pub(crate) only_probes: bool,
 }

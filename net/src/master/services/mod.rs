@@ -1,11 +1,13 @@
 //! The services on the client port: each call becomes a request to the node, or a few.
 
+mod application;
 mod backup;
 mod catalog;
 mod cluster;
 mod collections;
 mod copies;
 mod doctor;
+mod enrollment;
 mod etcd;
 mod feeds;
 mod fleet;
@@ -34,6 +36,7 @@ mod users;
 mod values;
 mod watch;
 
+pub use backup::{Backups, Encryption, Encryptor};
 pub(crate) use copies::CopiesService;
 pub use etcd::{ETCD_VERSION, Etcd, address_of_url, unknown_address};
 pub(crate) use health::HealthService;
@@ -62,7 +65,10 @@ use quorate_proto::{
     calls::{Call, CallV2},
     v1 as pb, v2,
 };
-use std::{pin::Pin, sync::Arc};
+use std::{
+    pin::Pin,
+    sync::{Arc, OnceLock},
+};
 use tonic::{Request, Response, Status};
 
 /// The result type of a call that replies with a stream.
@@ -80,6 +86,8 @@ pub(crate) struct Api {
     node: NodeHandle,
     /// Connections to executors, for the output of attempts.
     channels: Arc<Channels>,
+    /// Encrypts the backups of callers without the role root.
+    encryption: Arc<OnceLock<Box<dyn Encryption>>>,
     /// Limits the copies of the state that are streamed at the same time.
     backups: Arc<Semaphore>,
     /// The same for simulations, whose users must not be able to hold up a backup.
@@ -95,6 +103,7 @@ impl Api {
         Self {
             node,
             channels,
+            encryption: Arc::default(),
             backups: Arc::new(Semaphore::new(BACKUPS)),
             simulation_reads: Arc::new(Semaphore::new(SIMULATION_READS)),
             caller: None,

@@ -9,7 +9,15 @@ use crate::{
     },
 };
 use futures::future::join_all;
-use quorate_proto::v1::{self as pb, overview_client::OverviewClient, overview_server::Overview};
+use quorate_core::{
+    state::{Area, Mode},
+    types::NodeId,
+};
+use quorate_proto::{
+    message,
+    v1::{self as pb, overview_client::OverviewClient, overview_server::Overview},
+    v2,
+};
 use std::sync::Arc;
 use tonic::{Code, Request, Response, Status};
 
@@ -83,5 +91,48 @@ impl Overview for OverviewService {
             known.members.into_iter().filter(|member| member.id == node || !request.get_ref().alone);
         let masters = join_all(members.map(|member| self.report(member))).await;
         Ok(Response::new(pb::OverviewReply { node, masters, user: api.caller().user.clone() }))
+    }
+}
+
+impl OverviewService {
+    async fn activity(&self, node: NodeId, address: &str) -> Option<v2::MasterActivity> {
+        if node == self.api.node.identity().node {
+            return Some(message!(v2::MasterActivity {
+                node: node.0,
+                samples: self.api.node.work().samples()
+            }));
+        }
+
+        let mut peer = v2::overview_client::OverviewClient::new(self.peers.get(address).ok()?);
+        let reply =
+            timeout(CALL_TIMEOUT, peer.get_load(message!(v2::GetLoadRequest { alone: true }))).await?;
+        reply.ok()?.into_inner().masters.pop()
+    }
+}
+
+#[tonic::async_trait]
+impl v2::overview_server::Overview for OverviewService {
+    async fn get_load(
+        &self,
+        request: Request<v2::GetLoadRequest>,
+    ) -> Result<Response<v2::ClusterLoad>, Status> {
+        let api = self.api.of(&request);
+        let alone = request.get_ref().alone;
+        let mut members = api.node.members();
+        members.retain(|node, _| !alone || *node == api.node.identity().node);
+
+        let masters =
+            join_all(Vec::from_iter(members.iter().map(|(node, it)| self.activity(*node, &it.peer)))).await;
+        let mut load = message!(v2::ClusterLoad { masters: masters.into_iter().flatten().collect() });
+
+        if !alone && let Ok(snapshot) = api.node.snapshot().await {
+            let state = snapshot.state;
+            load.last_backup_wall_ms = state.last_backup_ms().unwrap_or(0);
+            if state.access().rights(api.caller()).and_then(|it| it.area(Mode::Read, Area::Executors)).is_ok()
+            {
+                load.capacity = state.capacity();
+            }
+        }
+        Ok(Response::new(load))
     }
 }

@@ -10,7 +10,7 @@ use std::sync::LazyLock;
 use tonic_reflection::pb as reflection;
 
 /// The services that the client port does not serve.
-const OF_OTHER_PORTS: [&str; 10] = [
+const OF_OTHER_PORTS: [&str; 11] = [
     "quorate.v1.BrokerService",
     "quorate.v1.ExecutorOutput",
     "quorate.v1.Peer",
@@ -18,6 +18,7 @@ const OF_OTHER_PORTS: [&str; 10] = [
     "quorate.v1.Takeover",
     "quorate.v1.Values",
     "quorate.v1.ExecutorService",
+    "quorate.v2.Evidence",
     "quorate.v2.Executor",
     "quorate.v2.Histories",
     "quorate.v2.StateCopies",
@@ -27,11 +28,16 @@ const OF_OTHER_PORTS: [&str; 10] = [
 const CALLS: &str = "quorate.v2.Calls";
 
 /// The calls that need no login.
-const OPEN: [&str; 4] = [
+const OPEN: [&str; 8] = [
     "etcdserverpb.Auth.Authenticate",
     "etcdserverpb.Auth.AuthStatus",
     "grpc.health.v1.Health.Check",
     "grpc.health.v1.Health.Watch",
+    // A join token, or the key with which the node joined, takes the place of a login.
+    "quorate.v2.Enrollment.GetAuthorities",
+    "quorate.v2.Enrollment.Enroll",
+    "quorate.v2.Enrollment.Renew",
+    "quorate.v2.Enrollment.GetProgress",
 ];
 
 /// The unary calls that renew a lease, and so count against the rate of keep-alives.
@@ -41,6 +47,9 @@ const KEEP_ALIVES: [&str; 4] = [
     "quorate.v2.Participants.Heartbeat",
     "quorate.v1.Workers.Heartbeat",
 ];
+
+/// The services whose unary calls wait for other clients or other masters.
+const WAITING: [&str; 4] = ["Lock", "Election", "Doctor", "Overview"];
 
 /// The calls of `quorate.v2` that are also at a path of `/v1`, beside the calls that create and drop what they describe.
 const ALSO_IN_V1: [&str; 2] = ["quorate.v2.Collections.Describe", "quorate.v2.Collections.DescribePartition"];
@@ -66,6 +75,8 @@ pub(crate) struct Route {
     pub(super) traffic: Traffic,
     /// Whether the server sends answers unasked. Slowing the requests down would not slow such answers down.
     pub(super) pushes: bool,
+    /// Whether the call's duration counts as the master's latency. That of a call which waits on purpose does not.
+    pub(crate) is_timed: bool,
     /// Whether the method is of `quorate.v2`, whose messages grow.
     pub(super) grows: bool,
     /// Whether the port refuses a request with a field that this program does not know.
@@ -114,6 +125,7 @@ impl Route {
             is_open: OPEN.contains(&method.full_name()),
             traffic: if is_urgent { Traffic::KeepAlive } else { Traffic::Request },
             pushes: method.is_server_streaming() && (!method.is_client_streaming() || name == "Watch"),
+            is_timed: !WAITING.contains(&service.name()) && !method.is_server_streaming(),
             grows,
             checks_fields: grows && service.full_name() != CALLS,
             method,

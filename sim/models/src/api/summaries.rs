@@ -201,8 +201,13 @@ fn totals(segments: &[&pb::Segment], served: &[&v2::Place]) -> v2::Statistics {
         under_replicated: served.iter().filter(|it| serving(it) < it.replicas.into()).count() as u64,
         loaded_replicas: served.iter().map(|it| serving(it)).sum(),
         lacking: served.iter().filter(|it| is_lacking(it)).count() as u64,
+        moving: served.iter().filter(|it| it.copies.iter().any(is_leaving)).count() as u64,
         colocated: served.iter().filter(|it| it.domains == 1 || it.hosts == 1).count() as u64,
     })
+}
+
+fn is_leaving(copy: &v2::Copy) -> bool {
+    copy.state() == Leaving
 }
 
 /// How many replicas of a segment serve reads.

@@ -352,6 +352,9 @@ invariants! {
 
     // The contract between the core and its driver.
     Answered = "D4 a request is answered within its time",
+    ApplicationHolds = "H1 the invariants of the application's workload hold",
+    ApplicationDeterministic = "H2 the application is deterministic",
+    ApplicationHandles = "H3 the application handles every request and event",
     Tables = "D1 rebuild(records) == tables",
     Storm = "no message storm",
     DiskContract = "contract: writes follow on each other",

@@ -185,7 +185,7 @@ impl Draft {
 
         let cleanup_ms = (CLEANED_ITEMS * round_ms).checked_div(settings.piece_items as u64).unwrap_or(0);
         plan.settle_ms = (plan.settle_ms + work_ms(&plan) + cleanup_ms).min(TIME_MOST_MS);
-        RunPlan { base: plan, settings: Some(settings), actions }
+        RunPlan { base: plan, settings: Some(settings), actions, application: None }
     }
 
     fn fit_timeouts(&mut self) {

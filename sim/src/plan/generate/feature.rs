@@ -30,6 +30,8 @@ pub(super) const MIGRATION: Traits = 1 << 6;
 pub(super) const USERS: Traits = 1 << 7;
 /// Recovers the cluster from one master.
 pub(super) const RECOVERY: Traits = 1 << 8;
+/// Records tapes, which cannot be replayed without a master's application.
+pub(super) const TAPES: Traits = 1 << 9;
 
 pub(super) struct Feature {
     pub(super) name: &'static str,
@@ -106,6 +108,10 @@ impl Feature {
 
     pub(super) const fn is_alone(&self) -> bool {
         self.avoided & ANYTHING != 0
+    }
+
+    pub(super) const fn has_any(&self, traits: Traits) -> bool {
+        self.traits & traits != 0
     }
 
     pub(super) fn can_meet(&self, other: &Self) -> bool {

@@ -16,12 +16,13 @@ mod workloads;
 pub(crate) use swarm::{feature_names, unmet_pairs};
 
 use super::{Plan, RunPlan};
+use crate::common::application::Subject;
 use draft::Draft;
 use feature::Group;
 use swarm::Swarm;
 
 /// Increased with every change of the plans that seeds generate.
-pub const GENERATOR: u32 = 47;
+pub const GENERATOR: u32 = 48;
 
 /// The limits of generated plans.
 #[derive(Clone, Copy, Debug)]
@@ -55,7 +56,16 @@ pub fn generate_with_services(seed: u64, limits: &Limits) -> Plan {
 impl RunPlan {
     /// Generates the plan of a seed, for the core or the stack level.
     pub(crate) fn generate(seed: u64, limits: &Limits, on_stack: bool) -> Self {
-        let swarm = Swarm::draw(seed, limits, on_stack);
+        Self::of_swarm(seed, limits, &Swarm::draw(seed, limits, on_stack))
+    }
+
+    /// Generates a plan with faults, whose only workload is that of a user's application.
+    pub(crate) fn for_application(seed: u64, limits: &Limits, on_stack: bool, subject: Subject) -> Self {
+        let swarm = Swarm::draw_for_application(seed, limits, on_stack, subject.previous.is_some());
+        Self { application: Some(subject), ..Self::of_swarm(seed, limits, &swarm) }
+    }
+
+    fn of_swarm(seed: u64, limits: &Limits, swarm: &Swarm) -> Self {
         let mut draft = Draft::new(cluster::empty_plan(seed), limits, swarm.masters, swarm.own_clients());
 
         for feature in &swarm.features {

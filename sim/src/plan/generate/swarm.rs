@@ -6,7 +6,7 @@
 use super::{
     Limits,
     draft::{SHARED_CLIENTS, draws_for},
-    feature::{Feature, Group},
+    feature::{EXECUTORS, Feature, Group, RECOVERY},
     table::{FEATURES, WITHOUT_FAULTS},
 };
 use crate::common::endpoint::PLACES;
@@ -27,11 +27,27 @@ pub(super) struct Swarm {
 
 impl Swarm {
     pub(super) fn draw(seed: u64, limits: &Limits, on_stack: bool) -> Self {
-        let mut features = if limits.faults {
-            drawn_features(seed, limits, on_stack)
+        let features = if limits.faults {
+            drawn_features(seed, limits, on_stack, Vec::new(), |_| true)
         } else {
             WITHOUT_FAULTS.map(named).into()
         };
+        Self::of(seed, features)
+    }
+
+    /// The features for a user's application. It has no other workload, and no recovery, which loses acknowledged commands.
+    pub(super) fn draw_for_application(seed: u64, limits: &Limits, on_stack: bool, upgrades: bool) -> Self {
+        let given =
+            ["application", "application-upgrade"].map(named).into_iter().take(1 + usize::from(upgrades));
+        let is_wanted = |feature: &Feature| {
+            feature.group != Group::Workload
+                && !feature.has_any(EXECUTORS | RECOVERY)
+                && feature.name != "application-upgrade"
+        };
+        Self::of(seed, drawn_features(seed, limits, on_stack, given.collect(), is_wanted))
+    }
+
+    fn of(seed: u64, mut features: Vec<&'static Feature>) -> Self {
         features.sort_by_key(|feature| FEATURES.iter().position(|other| other.name == feature.name));
 
         let sizes = sizes_for(&features);
@@ -58,9 +74,17 @@ fn breadth(seed: u64, group: Group) -> u64 {
     percents[draws_for(seed, name).range(0, percents.len() as u64 - 1) as usize]
 }
 
-fn drawn_features(seed: u64, limits: &Limits, on_stack: bool) -> Vec<&'static Feature> {
-    let is_possible =
-        |feature: &&Feature| feature.weight(on_stack) > 0 && feature.least_ms <= limits.duration_min_ms;
+/// Adds wanted features to those that are `chosen` already.
+fn drawn_features(
+    seed: u64,
+    limits: &Limits,
+    on_stack: bool,
+    mut chosen: Vec<&'static Feature>,
+    is_wanted: fn(&Feature) -> bool,
+) -> Vec<&'static Feature> {
+    let is_possible = |feature: &&Feature| {
+        feature.weight(on_stack) > 0 && feature.least_ms <= limits.duration_min_ms && is_wanted(feature)
+    };
 
     // A seed has a feature if its breadth exceeds the feature's threshold. Lower thresholds win conflicts.
     let threshold = |feature: &Feature| {
@@ -69,7 +93,6 @@ fn drawn_features(seed: u64, limits: &Limits, on_stack: bool) -> Vec<&'static Fe
     let mut candidates = Vec::from_iter(FEATURES.iter().filter(is_possible));
     candidates.sort_by_cached_key(|feature| (!feature.is_alone(), threshold(feature)));
 
-    let mut chosen: Vec<&Feature> = Vec::new();
     for feature in candidates {
         let is_first_workload = feature.group == Group::Workload
             && !feature.is_alone()

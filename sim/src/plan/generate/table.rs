@@ -5,11 +5,13 @@ use super::{
     Draft,
     faults::{disks, executors, hardware, leaders, levels, members, reads, recovery, storms},
     feature::{
-        ANYTHING, CATALOG, EXECUTORS, Feature, Group, LEVELS, MEMBERS, MIGRATION, RECOVERY, SLOWS, USERS,
+        ANYTHING, CATALOG, EXECUTORS, Feature, Group, LEVELS, MEMBERS, MIGRATION, RECOVERY, SLOWS, TAPES,
+        USERS,
     },
     options,
     workloads::{
-        applied_jobs, election, etcd, keys, migration, segments, services, submitted_jobs, users, website,
+        application, applied_jobs, election, etcd, keys, migration, segments, services, submitted_jobs,
+        users, website,
     },
 };
 
@@ -66,7 +68,7 @@ pub(super) const FEATURES: &[Feature] = &[
     workload("slow-reads",        [ 22,   0], keys::slow_reads).with(&["failovers"]),
     workload("etcd",              [130, 200], etcd::etcd),
     workload("key-limits",        [ 35,  20], etcd::key_limits).with(&["etcd"]),
-    workload("put-batches",       [ 18,  10], etcd::put_batches).masters(3, 7),
+    workload("put-batches",       [ 18,  30], etcd::put_batches).masters(3, 7).with(&["failovers"]),
     workload("election",          [ 90, 150], election::election).clients(5),
     workload("migration",         [ 90, 150], migration::migration).clients(5).owns(MIGRATION),
     workload("users",             [ 70, 130], users::users).clients(2).owns(USERS).with(&["sync-times"]),
@@ -75,6 +77,7 @@ pub(super) const FEATURES: &[Feature] = &[
     workload("participants",      [ 90, 200], segments::participants).clients(8).has(CATALOG).with(&["sync-times"]),
     workload("vector-store",      [ 46,  90], segments::vector_store).clients(11).owns(CATALOG).avoids(LEVELS | RECOVERY),
     workload("audited-store",     [ 12,   0], segments::audited_store).clients(11).owns(CATALOG).avoids(LEVELS | RECOVERY),
+    workload("application",       [ 60, 100], application::application).clients(5).avoids(LEVELS | TAPES).with(&["application-upgrade", "failovers"]),
 
     jobs("submitted-jobs",        [200, 600], submitted_jobs::submitted_jobs).with(&["agent-faults", "executor-link-faults"]),
     jobs("resubmitted-jobs",      [ 55,  70], submitted_jobs::resubmitted_jobs).with(&["old-programs", "late-calls"]),
@@ -108,7 +111,7 @@ pub(super) const FEATURES: &[Feature] = &[
     workload("locked-work",       [  0, 200], services::locked_work).clients(2),
     workload("library-store",     [  0, 150], segments::library_store).clients(10).owns(CATALOG).avoids(LEVELS | RECOVERY),
     workload("etcd-import",       [  0, 200], services::etcd_import).clients(1),
-    workload("tapes",             [  0, 100], services::tapes).clients(1),
+    workload("tapes",             [  0, 100], services::tapes).clients(1).has(TAPES),
     workload("torn-packets",      [  0, 230], services::torn_packets).clients(1),
     workload("broken-streams",    [  0, 150], services::broken_streams).clients(1),
     workload("tls",               [  0, 200], services::tls).clients(2),
@@ -124,10 +127,11 @@ pub(super) const FEATURES: &[Feature] = &[
     failover("lagging-successor", [ 20,  10], leaders::lagging_successor).owns(MEMBERS),
     fault("joining-masters",      [  0, 250], members::joining_masters).clients(1).masters(1, 5).owns(MEMBERS),
     failover("moves",             [  0, 150], members::moves).lasts(5_000).owns(MEMBERS),
-    fault("old-programs",         [ 70, 100], levels::old_programs).owns(LEVELS).with(&["rows", "submitted-jobs"]),
+    fault("old-programs",         [ 70, 100], levels::old_programs).owns(LEVELS).with(&["rows", "submitted-jobs", "recovery"]),
     fault("next-programs",        [ 30,  40], levels::next_programs).owns(LEVELS),
     fault("upgrades",             [ 60, 130], levels::upgrades).owns(LEVELS),
     fault("held-levels",          [ 30,  30], levels::held_levels).owns(LEVELS),
+    fault("application-upgrade",  [  1,   1], application::upgrade).avoids(MEMBERS),
     fault("recovery",             [ 45,  60], recovery::recovery).has(RECOVERY),
 
     fault("failovers",            [100, 150], leaders::failovers),
@@ -150,6 +154,7 @@ pub(super) const FEATURES: &[Feature] = &[
     fault("executor-failures",    [ 50, 100], executors::failures),
     fault("executor-restarts",    [ 40,   0], executors::restarts).has(EXECUTORS).with(&["submitted-jobs"]),
     fault("drains",               [ 60, 100], executors::drains).has(EXECUTORS).with(&["submitted-jobs"]),
+    fault("maintenance",          [ 20,   0], executors::maintenance).has(EXECUTORS).with(&["steady-service", "submitted-jobs", "long-calm"]),
     fault("leaving-agents",       [ 12,  25], executors::leaving).with(&["submitted-jobs"]),
     fault("long-isolation",       [ 10,  20], executors::long_isolation).has(EXECUTORS),
     failover("outdated-orders",   [ 20,  40], executors::outdated_orders).has(EXECUTORS).with(&["resubmitted-jobs"]),
@@ -170,7 +175,7 @@ pub(super) const FEATURES: &[Feature] = &[
     // These depend on the speed of the cluster, and on the number of its masters.
     option("short-sessions",      [ 40,  50], options::short_sessions).has(EXECUTORS),
     option("small-windows",       [100, 200], options::small_windows).has(SLOWS),
-    option("long-calm",           [ 80,   0], options::long_calm).avoids(SLOWS | MEMBERS).with(&["keys", "any-jobs", "steady-service", "drains"]),
+    option("long-calm",           [ 80,   0], options::long_calm).avoids(SLOWS | MEMBERS).with(&["keys", "any-jobs", "steady-service", "drains", "maintenance"]),
 
     // Their promises hold for the default settings and for no other faults.
     failover("slow-hardware",     [ 28,   0], hardware::slow_hardware).avoids(ANYTHING),

@@ -152,6 +152,8 @@ impl ActionKind {
             | Self::HangReads
             | Self::LoseLeader { .. }
             | Self::Decay { .. }
+            | Self::UseApplication { .. }
+            | Self::UpgradeApplication { .. }
             | Self::Store { .. } => Ok(()),
             #[cfg(test)]
             Self::Idle { .. } => Ok(()),

@@ -9,8 +9,16 @@ mod roles;
 pub(crate) use plan::describe_faults;
 pub(crate) use roles::client_role;
 
-use crate::{plan::RunPlan, runner::run::Level};
+use crate::{
+    oracle::{
+        Invariant::{ApplicationDeterministic, ApplicationHandles, ApplicationHolds},
+        InvariantViolation,
+    },
+    plan::{ActionKind, RunPlan},
+    runner::run::Level,
+};
 use condense::{condense, excerpt};
+use core::time::Duration;
 use history::History;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -28,7 +36,11 @@ pub(crate) fn explain(level: Level, plan: &RunPlan) -> Option<String> {
     let sink = Box::new(move |time: u64, line: &str| {
         shared.lock().unwrap_or_else(PoisonError::into_inner).add(time, line);
     });
-    let violation = level.execute_logged(plan, sink).violation?;
+    let outcome = level.execute_logged(plan, sink);
+    let violation = outcome.violation?;
+    if matches!(violation.rule, ApplicationHolds | ApplicationDeterministic | ApplicationHandles) {
+        return Some(explain_application(plan, &violation, &outcome.journal));
+    }
     let history = history.lock().unwrap_or_else(PoisonError::into_inner);
 
     let message = condense(&violation.message);
@@ -58,6 +70,29 @@ pub(crate) fn explain(level: Level, plan: &RunPlan) -> Option<String> {
     lines.push(row(violation.time.max(history.end()), "the promise is broken", None));
 
     Some(lines.join("\n"))
+}
+
+/// The workload decides what a client's turn is, so the requests are shown as events, and the plan only with its faults.
+fn explain_application(
+    plan: &RunPlan,
+    violation: &InvariantViolation,
+    journal: &[(Duration, String)],
+) -> String {
+    let mut lines = vec![format!("  Broken promise: {}", violation.rule.name())];
+    lines.extend(violation.message.lines().map(|line| format!("    {line}")));
+
+    let mut faults = plan.clone();
+    faults.actions.retain(|action| !matches!(action.kind, ActionKind::UseApplication { .. }));
+    let steps = plan::steps(&faults);
+    lines.push(format!("  Plan: {}", plan::describe_cluster(plan)));
+    lines.extend(steps.iter().take(PLAN_LINES).map(|(at_ms, text)| row(at_ms * 1_000_000, text, None)));
+    lines.extend(
+        (steps.len() > PLAN_LINES).then(|| format!("    and {} other steps", steps.len() - PLAN_LINES)),
+    );
+
+    lines.push("  Last events:".to_owned());
+    lines.extend(journal.iter().map(|(time, text)| format!("  {:>9.3} s  {text:.400}", time.as_secs_f64())));
+    lines.join("\n")
 }
 
 /// A line with a time in nanoseconds. If the text is too long, the part around `focus` is kept.

@@ -99,6 +99,8 @@ pub(super) const SENTENCES: &[(&str, &str)] = &[
     ("lose_leader", "the leader fails"),
     ("decay", "{master} is down, and one of its files is corrupted or lost"),
     ("defragment", "{client} compacts the keys and defragments {master}"),
+    ("use_application", "{client} takes a turn"),
+    ("upgrade_application", "{master} will start with the new version of the application"),
 ];
 
 /// The machines of a plan, and how its fault phase ends.
@@ -107,6 +109,11 @@ pub(super) fn describe_cluster(plan: &RunPlan) -> String {
     let count = |count: usize, name: &str| format!("{count} {name}{}", if count == 1 { "" } else { "s" });
     let ending = if base.recovery.is_some() { "all masters are lost and recovered" } else { "faults end" };
 
+    if plan.application.is_some() {
+        let (masters, clients) =
+            (count(base.masters.clocks.len(), "master"), count(base.clients.len(), "client"));
+        return format!("{masters} and {clients}, for {:.3} s", base.duration_ms as f64 / 1e3);
+    }
     format!(
         "{}, {} and {}; {ending} at {:.3} s",
         count(base.masters.clocks.len(), "master"),

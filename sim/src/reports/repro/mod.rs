@@ -106,13 +106,21 @@ pub fn write(shrunk: Shrunk, level: Level, root: &Path) -> anyhow::Result<Repro>
 }
 
 /// Like [`write()`], with the whole of the shrunk plan.
-fn write_shrunk(shrunk: ShrunkRun, level: Level, root: &Path) -> anyhow::Result<(Repro, InvariantViolation)> {
-    let directory = root.join(name(&shrunk.violation, level));
+pub(crate) fn write_shrunk(
+    shrunk: ShrunkRun,
+    level: Level,
+    root: &Path,
+) -> anyhow::Result<(Repro, InvariantViolation)> {
+    let directory = match shrunk.plan.application {
+        // All of a user's assertions share one rule, and an earlier report's command must keep its plan.
+        Some(_) => root.join(format!("{:08x}", shrunk.figures.hash as u32)),
+        None => root.join(name(&shrunk.violation, level)),
+    };
     fs::create_dir_all(&directory).with_context(|| format!("cannot make {}", directory.display()))?;
     let path = directory.join(PLAN);
-    let older = older(&path, level, &shrunk);
+    let older = shrunk.plan.application.is_none().then(|| older(&path, level, &shrunk)).flatten();
     let plan = older.as_ref().unwrap_or(&shrunk.plan);
-    let command = command(level, &path);
+    let command = command(level, plan, &path);
     let put = |name: &str, text: String| {
         let path = directory.join(name);
         fs::write(&path, text).with_context(|| format!("cannot write {}", path.display()))
@@ -170,7 +178,17 @@ fn older(path: &Path, level: Level, full: &ShrunkRun) -> Option<RunPlan> {
     (same && size < (shrunk.faults, shrunk.operations, shrunk.events)).then_some(plan)
 }
 
-fn command(level: Level, path: &Path) -> String {
+fn command(level: Level, plan: &RunPlan, path: &Path) -> String {
+    if let Some(subject) = &plan.application {
+        // A test runs in the folder of its package, which need not be the one in which `cargo test` is typed.
+        let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+        return format!(
+            "QUORATE_SIM_PLAN={} cargo test {}",
+            quoted(&path.display().to_string()),
+            subject.test
+        );
+    }
+
     let bug = bug_arguments();
     format!("{} replay {}{bug}", level.command(), quoted(&path.display().to_string()))
 }

@@ -51,7 +51,7 @@ fn benign(plan: &RunPlan) -> RunPlan {
 
     // Settings that the plan does not name stay so: the caller may only be able to keep its base.
     let settings = plan.settings.and(Some(Settings::HARMLESS));
-    RunPlan { base: calm, settings, actions: plan.actions.clone() }
+    RunPlan { base: calm, settings, actions: plan.actions.clone(), application: plan.application.clone() }
 }
 
 /// Collects the paths of all values. A list of numbers counts as one value.
@@ -87,7 +87,7 @@ fn calmer(plan: &RunPlan, range: Range<usize>) -> Option<RunPlan> {
     for (path, value) in differences(plan).get(range)? {
         *written.pointer_mut(path)? = value.clone();
     }
-    let mut plan = RunPlan::from_json(written).ok()?;
+    let mut plan = RunPlan { application: plan.application.clone(), ..RunPlan::from_json(written).ok()? };
     // Masters that are not listed have the default, so a list of defaults can be dropped.
     if plan.base.masters.flow.iter().all(|flow| *flow == FlowPlan::default()) {
         plan.base.masters.flow.clear();

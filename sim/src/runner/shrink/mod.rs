@@ -17,7 +17,7 @@ pub use bugs::{Row, table};
 
 use crate::{
     oracle::{InvariantViolation, Violation},
-    plan::{Plan, RunPlan},
+    plan::{ActionKind, Plan, RunPlan},
     runner::run::Level,
 };
 use search::Search;
@@ -116,6 +116,12 @@ pub fn operations(plan: &Plan) -> usize {
     plan.clients.iter().map(|client| client.operations.len()).sum()
 }
 
+/// How many turns the clients of a user's application take. They are actions, but to that user they are no faults.
+fn turns(plan: &RunPlan) -> usize {
+    let turns = plan.actions.iter().filter(|it| matches!(it.kind, ActionKind::UseApplication { .. }));
+    plan.application.as_ref().map_or(0, |_| turns.count())
+}
+
 /// Shrinks a failing plan. `None`: the plan does not fail.
 #[must_use]
 pub fn shrink(plan: &Plan, options: Options<'_>) -> Option<Shrunk> {
@@ -139,10 +145,10 @@ pub(crate) fn shrink_run(plan: &RunPlan, options: Options<'_>) -> Option<ShrunkR
         violation: violation.narrow(),
         hash: outcome.hash,
         events: outcome.events,
-        faults_before: plan.spans().count(),
-        faults: best.spans().count(),
-        operations_before: operations(&plan.base),
-        operations: operations(&best.base),
+        faults_before: plan.spans().count() - turns(plan),
+        faults: best.spans().count() - turns(&best),
+        operations_before: operations(&plan.base) + turns(plan),
+        operations: operations(&best.base) + turns(&best),
         runs: runs + 2,
         wall: start.elapsed(),
         finished: finished && !cut,

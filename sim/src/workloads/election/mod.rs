@@ -164,7 +164,10 @@ impl Election {
             }
             ElectionStep::Delete => {
                 self.is_tampered = true;
-                return keys(TxnRequest::of(DeleteRangeRequest::of(ELECTION_KEY)));
+                return match self.newest.1.as_ref().filter(|_| luck.is_multiple_of(2)) {
+                    Some(key) => keys(LeaseRevokeRequest { id: key.lease }),
+                    None => keys(TxnRequest::of(DeleteRangeRequest::of(ELECTION_KEY))),
+                };
             }
         }
         None

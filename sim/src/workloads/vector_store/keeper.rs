@@ -93,6 +93,10 @@ impl Keeper {
         } else {
             let work = self.some_work(context, collection);
             self.queue.extend(work);
+            // A drain follows some changes at once, while the masters and the nodes are still carrying them out.
+            if context.one_in(8) {
+                self.queue.push_back(Next::v2(v2::ListQueryNodesRequest::default()));
+            }
             if context.world.temper.imports && !context.world.is_plain {
                 self.queue.push_back(importer::some_work(context));
             }
@@ -180,6 +184,10 @@ impl Keeper {
                 } else if let Some(node) =
                     context.any_of(&list.nodes).filter(|node| node.draining || list.nodes.len() > 1)
                 {
+                    // Loads are short, so a drain would seldom meet one by chance.
+                    let loading = list.nodes.iter().filter(|it| it.loading > 0 && !it.draining);
+                    let node =
+                        loading.min_by_key(|it| it.segments.saturating_sub(it.loading)).unwrap_or(node);
                     self.queue.push_back(drain(node.participant, node.draining));
                 }
             }

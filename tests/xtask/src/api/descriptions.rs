@@ -10,12 +10,13 @@ use std::{
 };
 
 /// The crates that programs of others are written against, each with its folder.
-pub(super) const LIBRARIES: [(&str, &str); 15] = [
+pub(super) const LIBRARIES: [(&str, &str); 16] = [
     ("quorate-proto", "proto"),
     ("quorate-base", "core/base"),
     ("quorate-raft", "core/raft"),
     ("quorate-election-core", "core/election"),
     ("quorate-migration", "core/migration"),
+    ("quorate-application", "core/application"),
     ("quorate-core", "core"),
     ("quorate-client", "net/client"),
     ("quorate-election", "net/election"),

@@ -94,7 +94,9 @@ mod tests {
 
         // The libraries of `bin` and `tests` serve only their own programs.
         let is_library = |folder: &&str| {
-            root().join(folder).join("src/lib.rs").exists() && !["bin", "tests"].contains(folder)
+            root().join(folder).join("src/lib.rs").exists()
+                && !folder.starts_with("bin")
+                && *folder != "tests"
         };
         let mut libraries = Vec::from_iter(members.split('"').skip(1).step_by(2).filter(is_library));
         libraries.sort_unstable();

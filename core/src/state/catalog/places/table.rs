@@ -23,6 +23,7 @@ pub(crate) struct Served {
     pub(crate) replicas: u64,
     pub(crate) colocated: u64,
     pub(crate) lacking: u64,
+    pub(crate) moving: u64,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -259,12 +260,15 @@ impl Table {
 
         if place.stage() == PlaceStage::Routed && place.copies.iter().any(serves) {
             let partition = PartitionId(place.partition);
-            let Served { segments, under_replicated, replicas, colocated, lacking } = self.served(partition);
+            let Served { segments, under_replicated, replicas, colocated, lacking, moving } =
+                self.served(partition);
+            let is_moving = place.copies.iter().any(|copy| copy.state() == CopyState::Leaving);
             let served = Served {
                 segments: delta.applied_to(segments, 1),
                 under_replicated: delta.applied_to(under_replicated, is_short.into()),
                 replicas: delta.applied_to(replicas, serving),
                 lacking: delta.applied_to(lacking, is_lacking(place).into()),
+                moving: delta.applied_to(moving, is_moving.into()),
                 colocated: delta.applied_to(colocated, (place.domains == 1 || place.hosts == 1).into()),
             };
             set(&mut self.served, &partition, (served.segments > 0).then_some(served));

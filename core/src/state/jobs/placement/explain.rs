@@ -71,6 +71,15 @@ pub(crate) fn why_not(tables: &Tables, demand: &Demand, task: &TaskKey) -> Strin
     }
 }
 
+/// Whether the project's quota and some executor would admit a task if no other task were running.
+pub(crate) fn fits_when_idle(tables: &Tables, demand: &Demand) -> bool {
+    let is_within_quota =
+        projects::quota(tables, demand).iter().all(|it| demand.amount(&it.name) <= it.amount);
+    let mut suitable = tables.scheduler.hosts.iter().filter(|host| mismatch(demand, host).is_none());
+
+    is_within_quota && suitable.any(|host| demand.amounts().all(|(name, amount)| amount <= host.total(name)))
+}
+
 /// What keeps one executor from taking a task; `None` if nothing does.
 fn reason(search: &Search<'_>, executor: &pb::Executor) -> Option<String> {
     let too_old = || "too old a program".to_owned();

@@ -300,6 +300,14 @@ fn make(path: &Path) -> io::Result<()> {
     }
 }
 
+/// Checks that an executor may use an existing directory, without changing it.
+///
+/// # Errors
+/// The directory cannot be read, or has files that no executor has made.
+pub fn check_data_directory(path: &Path) -> Result<(), AgentError> {
+    look(path).map(drop)
+}
+
 /// The id of a directory; `None` if it is new, or was made by the release that wrote no marks.
 fn look(path: &Path) -> Result<Option<u64>, AgentError> {
     let failed = |source| AgentError::Data { path: path.to_owned(), source };

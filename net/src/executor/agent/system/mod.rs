@@ -22,6 +22,7 @@ mod volumes;
 
 pub use address::own_address;
 pub use cgroups::CgroupChoice;
+pub use data::check_data_directory;
 pub use guard::{GuardCommand, Guarded, ignores_hangup, run_guard, run_guard_os};
 pub use host::HostConfig;
 pub use object_store::ObjectStore;

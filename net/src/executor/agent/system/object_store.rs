@@ -7,7 +7,10 @@ use crate::{
         rt,
     },
 };
-use rusty_s3::{Bucket, Credentials, S3Action as _, UrlStyle, actions::ListObjectsV2};
+use rusty_s3::{
+    Bucket, Credentials, S3Action as _, UrlStyle,
+    actions::{CreateMultipartUpload, ListObjectsV2},
+};
 use std::{
     io,
     sync::Arc,
@@ -142,6 +145,49 @@ impl ObjectStore {
         })
     }
 
+    /// Writes a large object in parts of at least 5 MiB, except for the last one. Nothing is left of a failed upload.
+    #[doc(hidden)]
+    pub fn put_parts(
+        &self,
+        name: &str,
+        parts: &mut dyn Iterator<Item = io::Result<Vec<u8>>>,
+    ) -> io::Result<()> {
+        let (key, credentials) = (self.key(name), self.credentials.as_ref());
+        let url = self.bucket.create_multipart_upload(credentials, &key).sign(SIGNED);
+        let begun = self.request(|| self.agent.post(url.as_str()).send_empty())?;
+        let begun = CreateMultipartUpload::parse_response(&String::from_utf8_lossy(&begun))
+            .map_err(io::Error::other)?;
+        let id = begun.upload_id();
+
+        let upload = |(number, part): (u16, io::Result<Vec<u8>>)| {
+            let (part, url) = (part?, self.bucket.upload_part(credentials, &key, number, id).sign(SIGNED));
+            let response = self.exchange(|| self.agent.put(url.as_str()).send(&part))?;
+            Ok(response.headers().get("etag").and_then(|it| it.to_str().ok()).unwrap_or_default().to_owned())
+        };
+        let completed =
+            (1..=u16::MAX).zip(parts).map(upload).collect::<io::Result<Vec<_>>>().and_then(|tags| {
+                let action = self.bucket.complete_multipart_upload(
+                    credentials,
+                    &key,
+                    id,
+                    tags.iter().map(String::as_str),
+                );
+                let (url, body) = (action.sign(SIGNED), action.body());
+                self.request(|| self.agent.post(url.as_str()).send(&body)).map(drop)
+            });
+
+        let abort = self.bucket.abort_multipart_upload(credentials, &key, id).sign(SIGNED);
+        completed.inspect_err(|_| drop(self.request(|| self.agent.delete(abort.as_str()).call())))
+    }
+
+    /// Reads a range of an object that is not empty.
+    #[doc(hidden)]
+    pub fn get_part(&self, name: &str, offset: u64, length: u64) -> io::Result<Vec<u8>> {
+        let url = self.bucket.get_object(self.credentials.as_ref(), &self.key(name)).sign(SIGNED);
+        let range = format!("bytes={offset}-{}", offset + length - 1);
+        self.request(|| self.agent.get(url.as_str()).header("range", &range).call())
+    }
+
     pub(super) fn url(&self) -> &str {
         &self.url
     }
@@ -150,9 +196,16 @@ impl ObjectStore {
         format!("{}{name}", self.prefix)
     }
 
-    /// Sends a request, and returns the body of its answer. All requests here may be repeated, so it tries again as
-    /// <https://docs.aws.amazon.com/sdkref/latest/guide/feature-retry-behavior.html> says: after a random part of a pause that doubles.
     fn request(&self, send: impl Fn() -> Result<Response<Body>, ureq::Error>) -> io::Result<Vec<u8>> {
+        self.exchange(send).map(Response::into_body)
+    }
+
+    /// Sends a request, and returns its answer. All requests here may be repeated, so it tries again as
+    /// <https://docs.aws.amazon.com/sdkref/latest/guide/feature-retry-behavior.html> says: after a random part of a pause that doubles.
+    fn exchange(
+        &self,
+        send: impl Fn() -> Result<Response<Body>, ureq::Error>,
+    ) -> io::Result<Response<Vec<u8>>> {
         let until = Instant::now() + OBJECT_TIMEOUT;
         let mut tries = 1;
 
@@ -174,7 +227,7 @@ impl ObjectStore {
     }
 
     /// Reads the body of a successful response, or classifies the failure.
-    fn body(&self, response: Result<Response<Body>, ureq::Error>) -> Result<Vec<u8>, Failed> {
+    fn body(&self, response: Result<Response<Body>, ureq::Error>) -> Result<Response<Vec<u8>>, Failed> {
         let unanswered = |error: ureq::Error| Failed {
             is_transient: match &error {
                 // A certificate that is refused comes as invalid data.
@@ -190,7 +243,7 @@ impl ObjectStore {
         let body = response.body_mut().with_config().limit(RESOURCE_FILE_BYTES as u64 + 1).read_to_vec();
         let body = body.map_err(unanswered)?;
         if status.is_success() {
-            return Ok(body);
+            return Ok(response.map(|_| body));
         }
 
         // Quote only the error code: the rest of the body may repeat the signed request.

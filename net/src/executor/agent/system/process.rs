@@ -337,6 +337,13 @@ impl Machine for Processes {
             None => std::future::pending().await,
         }
     }
+
+    async fn release_output(&self) {
+        if !lock(&self.surviving).is_empty() {
+            // The lock is held until the process exits, because whatever it read in the meantime would be lost.
+            std::mem::forget(timeout(LAST_OUTPUT, self.outputs.write()).await);
+        }
+    }
 }
 
 impl Processes {

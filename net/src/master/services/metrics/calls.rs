@@ -63,7 +63,11 @@ impl Drop for Count {
             let seconds = calls
                 .seconds
                 .get_or_insert_with(|| self.metrics.call_seconds.get_or_create_owned(&labels(route)));
-            seconds.observe(self.begun.elapsed().as_secs_f64());
+            let took = self.begun.elapsed();
+            seconds.observe(took.as_secs_f64());
+            if route.is_timed {
+                self.metrics.node.work().timed(took);
+            }
         }
     }
 }

@@ -8,9 +8,12 @@ use crate::{
         view::{DiskBytes, TickGauges},
         work::WorkDone,
     },
-    shared::{limits::METRIC_SERVICES, rt::lock},
+    shared::{
+        limits::METRIC_SERVICES,
+        rt::{lock, wall_ms},
+    },
 };
-use quorate_core::state::Stats;
+use quorate_core::state::{State, Stats, enrollment::is_overdue};
 use quorate_proto::{v1 as pb, v2};
 use std::{fmt::Debug, sync::atomic::Ordering::Relaxed};
 
@@ -48,7 +51,9 @@ fn consensus(page: &mut Page, node: &NodeHandle) {
     page.gauge("quorate_serving", "0 if this master has stopped serving because it was removed or its state is invalid, otherwise 1", !standing.serves_nothing);
     page.gauge("quorate_term", "Current Raft term", standing.term);
     page.gauge("quorate_voters", "Number of voting members", gauges.voters);
-    page.gauges("quorate_follower_lag_entries", "Number of committed entries that each follower is missing (leader only)", "node", gauges.lags);
+    page.gauges("quorate_follower_lag_entries", "Number of committed entries that each follower is missing (leader only)", "node", gauges.lags.iter().copied());
+    let synced = gauges.lags.iter().map(|(node, lag)| (node, gauges.committed.saturating_sub(*lag)));
+    page.gauges("quorate_follower_synced_index", "Index of the last committed entry that each follower has synced (leader only)", "node", synced);
     page.gauge("quorate_migration_lag_seconds", "Highest replication lag of any migration subtask (leader only)", gauges.migration.lag_seconds);
     page.gauge("quorate_migration_rows_left", "Estimated number of rows remaining in all full loads (leader only)", gauges.migration.rows_left);
     page.gauge("quorate_migration_errors", "Number of subtasks and relays paused by an error (leader only)", gauges.migration.errors);
@@ -57,6 +62,10 @@ fn consensus(page: &mut Page, node: &NodeHandle) {
     page.gauge("quorate_segments_unserved", "Number of segments that belong to a loaded collection but are not served by any node", gauges.unserved_segments);
     page.gauge("quorate_segments_garbage", "Number of obsolete segments whose files can be deleted", gauges.unsettled_segments.1 as u64);
     page.gauge("quorate_schedules_failing", "Number of scheduled jobs with a failed or skipped run since their last successful run", gauges.failing_schedules);
+    let application = gauges.application.unwrap_or_default();
+    page.gauge("quorate_application_version", "Version of the application that the cluster runs, or 0 if it runs none", application.running.map_or(0, |it| it.version));
+    page.gauge("quorate_application_timers", "Number of the application's timers and leases", application.timers);
+    page.gauge("quorate_application_failing_events", "Number of events that the application cannot handle, up to 16", application.failing.len() as u64);
     page.gauge("quorate_log_bytes", "Size of the Raft log that this master retains", gauges.log_bytes);
     page.gauge("quorate_feature_level", "Current feature level of the cluster", standing.level);
     page.gauge("quorate_auth_enabled", "1 if access control is enabled, otherwise 0", view.access.borrow().settings().enabled);
@@ -75,7 +84,7 @@ fn work(page: &mut Page, work: &WorkDone) {
     let refused = |code: usize| refusals.iter().find(|it| *it.0 as usize == code).map_or(0, |it| *it.1);
     page.0.register("etcd_disk_wal_fsync_duration_seconds", "Time taken to write and sync one batch of log entries", work.sync_seconds.clone());
     page.counter("etcd_disk_wal_write_bytes", "Total size of the log entries written", done.bytes);
-    page.counter("quorate_damaged_files", "Number of corrupt files found by the background scrubber", work.damaged_files.load(Relaxed));
+    page.counter("quorate_damaged_files", "Number of corrupt files found by the background scrubber or at startup", work.damaged_files.load(Relaxed));
     page.0.register("quorate_request_duration_seconds", "Latency of requests on the streams that Quorate's own clients use", work.request_seconds.clone());
     let failed = refused(pb::RefusalCode::Unavailable as usize);
     page.counter("etcd_server_proposals_failed", "Number of requests that failed because there was no leader or quorum", failed);
@@ -106,15 +115,40 @@ fn keys(page: &mut Page, node: &NodeHandle, state: &Stats) {
 
 /// Names a bounded number of services, the worst first.
 #[rustfmt::skip]
-pub(super) fn services(page: &mut Page, all: &[v2::ServiceHealth]) {
+pub(super) fn services(page: &mut Page, state: Option<&State>) {
+    let has_failed = |job: &pb::Job| {
+        job.state() == pb::JobState::Failed && job.specification().r#type() == pb::JobType::Service && job.progress().parent.is_empty()
+    };
+    let failed = state.iter().flat_map(|it| it.jobs()).filter(|(_, job)| has_failed(job)).count();
+    page.gauge("quorate_services_failed", "Number of services that have exhausted their retries", failed as u64);
+
+    let all = Vec::from_iter(state.iter().flat_map(|it| it.services()));
     let count = |health| all.iter().filter(|it| it.health as usize == health).count() as u64;
     page.gauges("quorate_services", "Number of services in each health state, counting only services that should be running", "health", each::<v2::Health>(count));
 
-    let mut named = Vec::from_iter(all);
+    let mut named = Vec::from_iter(&all);
     named.sort_by_key(|it| -it.health);
     named.truncate(METRIC_SERVICES);
     page.gauges("quorate_service_tasks_healthy", "Number of healthy tasks in each service", "service", named.iter().map(|it| (&it.job, it.healthy.into())));
     page.gauges("quorate_service_tasks_wanted", "Desired number of tasks in each service", "service", named.iter().map(|it| (&it.job, it.wanted.into())));
+}
+
+/// Backups, and the certificates of other processes.
+#[rustfmt::skip]
+pub(super) fn upkeep(page: &mut Page, node: &NodeHandle, state: Option<&State>) {
+    let last_ms = state.and_then(State::last_backup_ms).unwrap_or(0);
+    page.gauge("quorate_backup_timestamp_seconds", "Unix time of the cluster's last backup, or 0 if none has been recorded", last_ms / 1_000);
+    let is_failing = lock(&node.view().backup_schedule).as_ref().is_some_and(|it| !it.failure.is_empty());
+    page.gauge("quorate_backup_failing", "1 if this master's last scheduled backup failed, otherwise 0", is_failing);
+
+    let overdue = state.map(State::enrollment).map_or(0, |all| all.nodes().filter(|it| is_overdue(it, wall_ms()) && !all.is_removed(it)).count());
+    page.gauge("quorate_certificate_renewals_overdue", "Number of nodes that have not renewed their certificates in time", overdue as u64);
+
+    let calls = lock(&node.view().executor_calls);
+    let unreachable = calls.values().filter(|(_, it)| it.failure.is_some()).count();
+    page.gauge("quorate_executors_unreachable", "Number of executors whose last call from the leader failed (leader only)", unreachable as u64);
+    let ends_ms = calls.values().filter_map(|(_, it)| it.certificate_ends_ms).min().unwrap_or(0);
+    page.gauge("quorate_executor_certificate_expiry_timestamp_seconds", "Unix time at which the first executor certificate without automatic renewal expires, or 0 if there is none (leader only)", ends_ms / 1_000);
 }
 
 #[rustfmt::skip]

@@ -34,11 +34,8 @@ use prometheus_client::{
     },
     registry::Registry,
 };
-use quorate_core::types::NodeId;
-use quorate_proto::{
-    v1::{self as pb, discovery_client::DiscoveryClient},
-    v2,
-};
+use quorate_core::{state::State, types::NodeId};
+use quorate_proto::v1::{self as pb, discovery_client::DiscoveryClient};
 use std::sync::{
     Arc, Mutex,
     atomic::{AtomicU64, Ordering::Relaxed},
@@ -124,10 +121,11 @@ impl Metrics {
         }
     }
 
-    /// Measures the round trip to each peer regularly, until the node has stopped.
+    /// Samples the counters and measures the round trip to each peer regularly, until the node has stopped.
     pub(crate) async fn measure_round_trips(self: Arc<Self>) {
         let mut known = self.node.members();
         while timeout(ROUND_TRIP_PERIOD, self.node.stopped()).await.is_none() {
+            self.node.work().sample();
             for former in
                 std::mem::replace(&mut known, self.node.members()).keys().filter(|it| !known.contains_key(it))
             {
@@ -153,7 +151,7 @@ impl Metrics {
 
     pub(super) fn text(
         &self,
-        services: &[v2::ServiceHealth],
+        state: Option<&State>,
         operations: &Operations,
         quotas: &QuotaRegistry,
         logins: &Logins,
@@ -162,7 +160,8 @@ impl Metrics {
         let mut page = Page::default();
         let mut text = String::new();
         cluster::describe(&mut page, &self.node);
-        cluster::services(&mut page, services);
+        cluster::services(&mut page, state);
+        cluster::upkeep(&mut page, &self.node, state);
         self.describe_calls(&mut page);
         describe_operations(&mut page, operations);
         self.describe_network(&mut page, quotas, logins, security);

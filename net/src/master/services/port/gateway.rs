@@ -2,7 +2,7 @@
 //! a line, inside `result`. Under `/v3/` this is the gateway of <https://etcd.io/docs/v3.6/dev-guide/api_grpc_gateway/>. Under
 //! `/v1/`, an unknown field is refused, answers have all their fields, and a change needs no request id.
 
-use super::Port;
+use super::{Port, embedded_json};
 use crate::{
     errors::status_of,
     master::{
@@ -94,6 +94,9 @@ impl Port {
         };
 
         let _waiting = quota.hold(message.len());
+        if embedded_json::is_reply(&route.method.output()) {
+            return embedded_json::response(message.slice(PREFIX_BYTES..));
+        }
         Ok(page(StatusCode::OK, JSON, etcd.convert(message.len(), move || json_of(route, &message)).await?))
     }
 }
@@ -254,13 +257,15 @@ impl Objects {
 }
 
 pub(super) fn message_of(route: &Route, text: &[u8]) -> Answer<Bytes> {
-    let mut text =
-        serde_json::Deserializer::from_slice(text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text));
+    let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text);
     let kind = route.method.input();
     let options = DeserializeOptions::new().deny_unknown_fields(route.etcd.is_none());
 
     let wrong =
         |error| Status::invalid_argument(format!("the body is no {} as JSON in UTF-8: {error}", kind.name()));
+    let quoted = embedded_json::quoted(&kind, text).map_err(wrong)?;
+
+    let mut text = serde_json::Deserializer::from_slice(quoted.as_deref().unwrap_or(text));
     Ok(DynamicMessage::deserialize_with_options(kind.clone(), &mut text, &options)
         .map_err(wrong)?
         .encode_to_vec()

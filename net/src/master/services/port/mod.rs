@@ -5,6 +5,7 @@ mod bodies;
 mod browsers;
 mod data;
 mod drain;
+mod embedded_json;
 mod engine;
 #[cfg(feature = "fuzzing")]
 pub(crate) mod fuzzing;
@@ -15,7 +16,10 @@ mod openapi;
 mod routes;
 mod targets;
 
-use super::{Api, Etcd, Link, OverviewService, etcd, logins::Logins, metrics::Metrics, route::Route};
+use super::{
+    Api, Etcd, Link, OverviewService, enrollment::EnrollmentService, etcd, logins::Logins, metrics::Metrics,
+    route::Route,
+};
 use crate::{
     errors::{refusal, status_of},
     master::{
@@ -35,10 +39,10 @@ use hyper::{
     body::{Body as _, Incoming},
     header::{AUTHORIZATION, CONNECTION, HeaderName, HeaderValue},
 };
-use quorate_core::{key_error::KeyError, node::Refused, throttle::Traffic};
+use quorate_core::{key_error::KeyError, node::Refused, state::State, throttle::Traffic};
 use quorate_proto::{
     v1 as pb,
-    v2::{self, logins_server::LoginsServer},
+    v2::{enrollment_server::EnrollmentServer, logins_server::LoginsServer},
 };
 use routes::Target;
 use std::sync::Arc;
@@ -74,6 +78,8 @@ impl Port {
         let has_tls =
             etcd::PortsWithTls { peers: security.peers.is_some(), clients: security.clients.is_some() };
         let etcd = Arc::new(Etcd::new(&api, Arc::clone(&logins), has_tls));
+        let enrollment = EnrollmentService { api: api.clone(), etcd: Arc::clone(&etcd) };
+        let services = services.add_service(EnrollmentServer::new(enrollment));
         let metrics = Arc::new(Metrics::new(api.node.clone(), peers));
 
         Self {
@@ -190,7 +196,7 @@ impl Port {
                 StatusCode::OK,
                 OPEN_METRICS,
                 self.metrics.text(
-                    &self.services().await,
+                    self.state().await.as_ref(),
                     self.etcd.operations(),
                     &self.quotas,
                     &self.logins,
@@ -218,10 +224,9 @@ impl Port {
         })
     }
 
-    /// The health of all services. Metrics matter most when the loop hangs, so they do not wait long for it.
-    async fn services(&self) -> Vec<v2::ServiceHealth> {
-        let state = rt::timeout(METRICS_STATE_WAIT, self.etcd.state()).await.and_then(Result::ok);
-        state.iter().flat_map(|state| state.services()).collect()
+    /// Metrics matter most when the loop hangs, so they do not wait long for its state.
+    async fn state(&self) -> Option<State> {
+        rt::timeout(METRICS_STATE_WAIT, self.etcd.state()).await?.ok()
     }
 
     /// Identifies the caller, applies its limits, and checks that it is let in, all before the body is read. Returns the memory
@@ -239,8 +244,15 @@ impl Port {
             Some(header) => self.logins.identify(link, header).await?,
             None => None,
         };
-        let quota = claims
-            .map_or_else(|| Arc::clone(&link.quota), |it| link.quota.as_user(it.user, it.password_since));
+        let quota = match (claims, &link.node_key) {
+            (Some(claims), _) => link.quota.as_user(claims.user, claims.password_since),
+            (None, Some(key_hash)) if !is_open && !link.may_be_master => {
+                let user = &link.quota.caller.user;
+                link.quota
+                    .as_user(user.clone(), self.api.decide(|access| access.node_login(user, key_hash)).await?)
+            }
+            (None, _) => Arc::clone(&link.quota),
+        };
 
         let traffic = route.map_or(Traffic::Request, |it| it.traffic);
         quota.may_call(traffic)?;

@@ -1,6 +1,7 @@
 //! Describes `/v1/` and `/v2/` as OpenAPI 3.1, from the descriptors that the gateway uses too.
 //! The texts are the comments of the .proto files.
 
+use super::embedded_json;
 use crate::{
     master::services::route::{ROUTES, Route},
     shared::serving::pages::{JSON, JSON_LINES},
@@ -78,7 +79,7 @@ impl Schemas {
             |description| json!({ "description": description, "content": { JSON: { "schema": error } } });
         // Both packages have a service `Jobs`, and generated clients name their methods by these ids.
         let service = format!("{}{}", method.parent_service().name(), if *grows { "V2" } else { "" });
-        let operation = json!({
+        let mut operation = json!({
             "operationId": format!("{service}_{}", method.name()),
             "tags": [service],
             "requestBody": { "content": { JSON: { "schema": request } } },
@@ -95,6 +96,11 @@ impl Schemas {
                 "504": failed("The request did not arrive in time."),
             },
         });
+        if embedded_json::is_reply(&method.output()) {
+            let content = json!({ JSON: { "schema": reply } });
+            operation["responses"]["422"] =
+                json!({ "description": "The application has rejected it.", "content": content });
+        }
         described(operation, &method.parent_file(), method.path())
     }
 
@@ -108,7 +114,8 @@ impl Schemas {
 
             let mut fields = Map::new();
             for field in message.fields() {
-                let one = self.value(&field.kind());
+                let one =
+                    if embedded_json::is_embedded(&field) { json!({}) } else { self.value(&field.kind()) };
                 let schema = if field.is_list() { json!({ "type": "array", "items": one }) } else { one };
                 fields.insert(field.name().to_owned(), described(schema, &file, field.path()));
             }

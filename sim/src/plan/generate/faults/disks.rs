@@ -68,11 +68,13 @@ pub(crate) fn overtaken_loads(draft: &mut Draft) {
 
     for at_ms in draft.times(1_500, 2_000) {
         let to = draft.master();
-        let by_ms = draft.range(300, 600);
+        let (for_ms, by_ms) = (draft.pick(&[60, 130, 130]), draft.range(300, 520));
         for from in draft.masters_except(&[to]) {
-            draft.fault(at_ms, 60, SlowLink { from, to, by_ms });
+            draft.fault(at_ms, for_ms, SlowLink { from, to, by_ms });
         }
-        draft.fault(at_ms, 60, CutClients { master: draft.other_master(to) });
+        if draft.percent(20) {
+            draft.fault(at_ms, for_ms, CutClients { master: draft.other_master(to) });
+        }
         draft.fault(at_ms + by_ms - 10, 400, SlowDisk { master: to, sync_ms: 500 });
         writers
             .repeat(7)

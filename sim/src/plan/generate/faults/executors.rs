@@ -92,6 +92,29 @@ pub(crate) fn drains(draft: &mut Draft) {
     }
 }
 
+/// An operator drains one executor at a time for several seconds, with a deadline that never arrives.
+pub(crate) fn maintenance(draft: &mut Draft) {
+    const DEADLINE_MS: u64 = 3_600_000;
+
+    let operator = draft.client();
+    let for_ms = draft.range(4_000, 9_000);
+
+    for at_ms in draft.times(for_ms, for_ms + 2_000) {
+        let which = draft.executor();
+        draft.ask(operator, at_ms, Operation::Look { at: Look::Executors { limit: 0 } });
+        draft.ask(
+            operator,
+            at_ms,
+            Operation::DrainExecutor { which, drain: MOVING, deadline_ms: DEADLINE_MS },
+        );
+        draft.ask(
+            operator,
+            at_ms + for_ms - 50,
+            Operation::DrainExecutor { which, drain: OPEN, deadline_ms: 0 },
+        );
+    }
+}
+
 /// Agents are asked to end while they cannot reach any master, for less or more than their lease.
 pub(crate) fn leaving(draft: &mut Draft) {
     for _ in 0..draft.range(2, 5) {

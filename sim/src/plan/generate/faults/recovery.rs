@@ -12,15 +12,19 @@ use crate::plan::{
 
 pub(crate) fn recovery(draft: &mut Draft) {
     let master = draft.master();
-    draft.plan.recovery = Some(RecoveryPlan { master, snapshot: draft.percent(45) });
+    let snapshot = draft.percent(45);
+    draft.plan.recovery = Some(RecoveryPlan { master, snapshot });
 
     // The first ids are allocated just before the end, so a snapshot hardly knows of them.
     let client = draft.client();
-    draft.ask(client, draft.before_end(40), Operation::AllocateIds { count: 3 });
-
     if draft.percent(45) {
         orphans(draft, client);
+    } else if snapshot {
+        // Otherwise there may be no snapshot to restore, and the client may not find the leader in time.
+        draft.plan.masters.snapshot_entries = draft.plan.masters.snapshot_entries.min(30);
+        (0..30).for_each(|_| draft.ask(client, draft.before_end(2_500), put("before-recovery")));
     }
+    draft.ask(client, draft.before_end(draft.pick(&[40, 100, 200])), Operation::AllocateIds { count: 3 });
 }
 
 /// Executors with long leases are cut off permanently, and continue tasks that the new cluster gives to others.

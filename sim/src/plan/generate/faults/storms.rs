@@ -125,7 +125,10 @@ fn strike(draft: &mut Draft, at_ms: u64, for_ms: u64, kind: FaultKind) {
 
 /// Some fault points fire, either on all masters all the time, or on some of them for a while.
 pub(crate) fn points(draft: &mut Draft) {
-    let permitted = Vec::from_iter(FaultPoint::ALL.iter().filter(|point| point.is_permitted()));
+    // The workload that has an application draws its point.
+    let is_general = |point: &&FaultPoint| **point != FaultPoint::ApplicationTimersLate;
+    let permitted =
+        Vec::from_iter(FaultPoint::ALL.iter().filter(|point| point.is_permitted()).filter(is_general));
 
     for point in draft.subset(&permitted, draft.pick(&[5, 15, 40])) {
         let one_in = draft.pick(&[2, 3, 10, 40, 200]);

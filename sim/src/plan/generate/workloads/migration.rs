@@ -15,13 +15,16 @@ pub(crate) fn migration(draft: &mut Draft) {
     } else {
         draft.subset(&CHANGES, draft.pick(&[20, 50, 100]))
     };
+    // With few sources, some workers are idle, and take over as soon as the masters allow it.
+    let only_source = draft.percent(50).then(|| draft.luck());
     let operator = draft.client();
     for (number, at_ms) in
         (0..400).zip(draft.paced(if is_restless { 20 } else { draft.pick(&[20, 60, 100, 300]) }))
     {
         let is_basic = number < 8 || number % 4 == 0;
         let step = draft.pick(if is_basic { &[Step::Source, Step::Task, Step::Task] } else { &mix });
-        draft.ask(operator, at_ms, Operation::Migrate { step, luck: draft.luck() });
+        let luck = only_source.filter(|_| step == Step::Source).unwrap_or_else(|| draft.luck());
+        draft.ask(operator, at_ms, Operation::Migrate { step, luck });
     }
 
     let stall_gap_ms = draft.pick(&[1_500, 3_000, 8_000, 30_000]);

@@ -1,5 +1,6 @@
 //! Features that say what clients ask for. They use few keys and names, so that their requests conflict.
 
+pub(crate) mod application;
 pub(crate) mod applied_jobs;
 pub(crate) mod election;
 pub(crate) mod etcd;

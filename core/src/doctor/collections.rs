@@ -1,20 +1,15 @@
 //! Judges the collections of a vector database: their replicas, query nodes and ticks.
 
-use super::{super::Api, findings::Findings};
-use crate::shared::rt::{Duration, sleep};
-use quorate_core::state::State;
+use super::findings::Findings;
+use crate::state::State;
 use quorate_proto::v2;
 use std::collections::BTreeMap;
-use tonic::Status;
-
-/// The first writer after a pause begins far behind, and has caught up by then.
-const SECOND_LOOK: Duration = Duration::from_millis(500);
 
 pub(super) fn segments(findings: &mut Findings, state: &State) {
     let v2::ListQueryNodesReply { nodes, unserved, under_replicated, lacking, .. } = state.query_nodes();
     if unserved > 0 {
         findings.critical(
-            "segments-unserved",
+            "segments-unserved", "collections/",
             format!("reads are blocked because no query node serves {unserved} of the segments"),
             "run `quorate query-node list`; add a node if all nodes are full, or check the log of any node that is stuck loading",
         );
@@ -22,6 +17,7 @@ pub(super) fn segments(findings: &mut Findings, state: &State) {
     if under_replicated > unserved {
         findings.warning(
             "segments-under-replicated",
+            "collections/",
             format!(
                 "{} of the segments have fewer loaded replicas than requested",
                 under_replicated - unserved
@@ -35,6 +31,7 @@ pub(super) fn segments(findings: &mut Findings, state: &State) {
     if lacking > 0 && under_replicated == 0 && !nodes.iter().any(|node| node.loading > 0) {
         findings.warning(
             "segments-unassigned",
+            "collections/",
             format!("no eligible query node can take a replica of {lacking} of the segments"),
             "add query nodes or memory, or check the drains and the collections' `--required` selectors",
         );
@@ -49,6 +46,7 @@ pub(super) fn segments(findings: &mut Findings, state: &State) {
     for node in nodes.iter().filter(|it| it.used_bytes > it.memory_bytes && it.segments == it.last_replicas) {
         findings.warning(
             "query-node-overfull",
+            "collections/",
             format!(
                 "{} holds {} bytes in {} bytes of memory",
                 name(node),
@@ -76,12 +74,12 @@ fn spread(findings: &mut Findings, state: &State, nodes: &[v2::QueryNodeStatus])
             _ if is_labeled => format!("add query nodes or memory on another host with another `{spread}`"),
             _ => format!("no query node has the label `{spread}`: add it, or correct `--spread`"),
         };
+        let name = collection.unwrap_or_default().name;
         let cause = format!(
-            "{} of the segments of collection {} have all their replicas in one failure domain",
-            statistics.unwrap_or_default().colocated,
-            collection.unwrap_or_default().name
+            "{} of the segments of collection {name} have all their replicas in one failure domain",
+            statistics.unwrap_or_default().colocated
         );
-        findings.warning("segments-colocated", cause, &next);
+        findings.warning("segments-colocated", &format!("collections/{name}"), cause, &next);
     }
 }
 
@@ -103,20 +101,19 @@ fn failed_loads(findings: &mut Findings, nodes: &[v2::QueryNodeStatus]) {
                 "check their logs, the storage and the file that the failure names; if loads are only slow, raise `--load-timeout`",
             ),
         };
-        findings.warning("query-node-failing", format!("{who} trouble loading: {failure}"), next);
+        findings.warning(
+            "query-node-failing",
+            "collections/",
+            format!("{who} trouble loading: {failure}"),
+            next,
+        );
     }
 }
 
-pub(super) async fn ticks(findings: &mut Findings, api: &Api) -> Result<(), Status> {
-    let (_, mut status) = api.ask_v2(v2::GetTicksRequest::default()).await?;
-    if status.writers.as_ref().is_some_and(|it| it.stuck) {
-        sleep(SECOND_LOOK).await;
-        (_, status) = api.ask_v2(v2::GetTicksRequest::default()).await?;
-    }
-
-    for (of, barrier) in [("proxies", status.proxies), ("writers", status.writers)] {
+pub(super) fn ticks(findings: &mut Findings, status: &v2::TickStatus) {
+    for (of, barrier) in [("proxies", &status.proxies), ("writers", &status.writers)] {
         let Some(v2::Barrier { lag_ms, slowest, slowest_name, slowest_collections, unread, .. }) =
-            barrier.filter(|it| it.stuck)
+            barrier.as_ref().filter(|it| it.stuck)
         else {
             continue;
         };
@@ -132,7 +129,6 @@ pub(super) async fn ticks(findings: &mut Findings, api: &Api) -> Result<(), Stat
             }
             None => format!("restart {slowest_name}, or run `quorate participant remove {slowest}`"),
         };
-        findings.critical("tick-stuck", cause, &next);
+        findings.critical("tick-stuck", "collections/", cause, &next);
     }
-    Ok(())
 }

@@ -1,17 +1,43 @@
-//! Finds grants that look like a permission on keys, but open several of Quorate's own areas.
+//! Judges access control: whether it is enabled, and whether a grant on keys opens several of Quorate's own areas.
 
-use super::findings::Findings;
-use quorate_core::{
+use super::{evidence::Evidence, findings::Findings};
+use crate::{
     limits::FRAME_PREFIX,
     state::{Access, Area, ROOT},
 };
+use core::net::SocketAddr;
 use quorate_proto::{
     etcd::{Permission, permission::Type, prefix_end},
     v1 as pb,
 };
 
+pub(super) fn examine(findings: &mut Findings, evidence: &Evidence, access: &Access, caller: &pb::Caller) {
+    let is_local = |address: &str| {
+        address.starts_with("localhost:")
+            || address.parse::<SocketAddr>().is_ok_and(|it| it.ip().is_loopback())
+    };
+    let is_shared =
+        evidence.has_tls || evidence.masters.iter().any(|it| !is_local(&it.member.client_address));
+
+    // Without a leader, this master may not have applied the entry that enabled it.
+    if is_shared && evidence.has_leader() && !access.settings().enabled {
+        let who =
+            if evidence.has_tls { "every client with a certificate" } else { "anyone who reaches a master" };
+        findings.warning(
+            "authentication-off",
+            "roles/",
+            format!(
+                "access control is disabled, so {who} can read all keys and run any command on the executors"
+            ),
+            "create the users, and run `quorate auth enable`; see docs/operations/security.md",
+        );
+    }
+
+    broad_grants(findings, access, caller);
+}
+
 /// Looks at the roles that the caller may list: all of them for root, and otherwise its own.
-pub(super) fn examine(findings: &mut Findings, access: &Access, caller: &pb::Caller) {
+fn broad_grants(findings: &mut Findings, access: &Access, caller: &pb::Caller) {
     let roles = access.list(caller).map(|listed| listed.roles).unwrap_or_default();
 
     for pb::UserRole { name, permissions } in roles.iter().filter(|role| role.name != ROOT) {
@@ -33,6 +59,7 @@ pub(super) fn examine(findings: &mut Findings, access: &Access, caller: &pb::Cal
 
             findings.warning(
                 "broad-grant",
+&format!("roles/{name}"),
                 format!("role {name} has a grant on {key} that covers {}{risk}", areas.join(", ")),
                 &format!("grant the role only the areas that it needs (`read simulations` for a simulation), and run `{revoke}`"),
             );
@@ -48,5 +75,10 @@ fn areas_of(Permission { key, range_end, .. }: &Permission) -> Vec<&'static str>
         is_of_records && *key < prefix_end(&start) && *range_end > start
     };
 
-    Area::ALL.iter().map(|(name, _)| *name).chain(["projects", "simulations"]).filter(reaches).collect()
+    Area::ALL
+        .iter()
+        .map(|(name, _)| *name)
+        .chain(["projects", "simulations", "application", "backups"])
+        .filter(reaches)
+        .collect()
 }

@@ -20,6 +20,7 @@ use std::{
     env,
     io::{IsTerminal as _, Read as _, stdin},
     path::PathBuf,
+    sync::LazyLock,
     time::Duration,
 };
 
@@ -55,6 +56,20 @@ fn variable(name: &str) -> Option<std::ffi::OsString> {
 fn path(flag: Option<&PathBuf>, name: &str) -> Option<PathBuf> {
     flag.cloned().or_else(|| variable(name).map(PathBuf::from))
 }
+
+/// This machine's own credentials directories, each with the addresses of its masters.
+static DEFAULT_DIRECTORIES: LazyLock<Vec<(CredentialsDirectory, Vec<String>)>> = LazyLock::new(|| {
+    // A directory that cannot be listed is missing, or belongs to another user.
+    let paths = admin_directories().into_iter().flatten().filter(|path| path.read_dir().is_ok());
+
+    let open = |path| {
+        let opened = CredentialsDirectory::open(path).and_then(|it| Ok((it.clone(), it.endpoints()?)));
+        opened
+            .inspect_err(|error| output::note(&format!("warning: your credentials are not used: {error}")))
+            .ok()
+    };
+    paths.filter_map(open).collect()
+});
 
 /// Renews the certificate in a directory if that is due, and tells a CA rotation which CAs the directory has.
 fn renew(directory: &CredentialsDirectory, endpoints: &[String]) -> Result<(), Failure> {
@@ -121,14 +136,10 @@ impl CredentialArgs {
             }
             None if has_files => Ok(None),
             None => {
-                let is_meant = |directory: &CredentialsDirectory| {
-                    directory.endpoints().is_ok_and(|known| endpoints.iter().all(|it| known.contains(it)))
-                };
-                Ok(admin_directories()
-                    .into_iter()
-                    .flatten()
-                    .flat_map(CredentialsDirectory::open)
-                    .find(is_meant))
+                let meant = DEFAULT_DIRECTORIES
+                    .iter()
+                    .find(|(_, known)| endpoints.iter().all(|it| known.contains(it)));
+                Ok(meant.map(|(directory, _)| directory.clone()))
             }
         }
     }

@@ -9,6 +9,7 @@ use crate::{
 };
 use clap::Args;
 use futures::future::join_all;
+use quorate_core::doctor::KINDS;
 use quorate_proto::{
     v1 as pb,
     v2::{self, Severity},
@@ -54,6 +55,7 @@ impl DoctorArgs {
         let mut examination = cluster.examine(request).await?;
         let from_here = join_all(examination.masters.iter().map(|member| reach(&cluster, member))).await;
         examination.findings.extend(from_here.into_iter().flatten());
+        self.check_ignored(&examination.findings)?;
         examination.findings.retain(|it| !self.ignore.contains(&it.kind));
 
         let found = examination.findings.len();
@@ -72,6 +74,16 @@ impl DoctorArgs {
             1 => Err(Failure::refused("one thing needs attention")),
             _ => Err(Failure::refused(format!("{found} things need attention"))),
         }
+    }
+
+    /// Masters of a later version may report kinds that this program does not know.
+    fn check_ignored(&self, findings: &[v2::Finding]) -> Result<(), Failure> {
+        let is_known = |kind: &str| KINDS.contains(&kind) || findings.iter().any(|it| it.kind == kind);
+
+        self.ignore.iter().find(|kind| !is_known(kind)).map_or(Ok(()), |kind| {
+            Err(Failure::usage(format!("--ignore is `{}`, which is not a kind of finding", harmless(kind)))
+                .with_next(format!("use one of these: {}", KINDS.join(", "))))
+        })
     }
 }
 

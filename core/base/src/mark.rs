@@ -484,6 +484,10 @@ marks! {
     ApplicationEventPostponed = "application: an event fails the leader's trial, and is postponed",
     ApplicationTimerOvertaken = "application: a timer or lease is changed after the leader has found it due",
     ApplicationLeaseSpared = "application: the leader holds back the expiry of a lease",
+    NodeEnrolled = "enrollment: a node joins with a token",
+    NodeNameTaken = "enrollment: a node asks for the name of another",
+    RotationWaits = "enrollment: a CA rotation waits for a node",
+    RotationEnds = "enrollment: a CA rotation ends in a cluster that has nodes",
 }
 
 #[cfg(feature = "marks")]

@@ -6,6 +6,20 @@ use quorate_proto::v2::{self, Severity};
 /// Findings of one kind in an answer.
 const OF_A_KIND: usize = 20;
 
+/// The kinds of findings, in the order of the manual. Only the command line reports `client-address`.
+#[rustfmt::skip]
+pub const KINDS: &[&str] = &[
+    "no-leader", "master-away", "master-behind", "master-link", "no-spare-master", "two-histories",
+    "no-vote", "alarm", "address", "client-address", "certificate", "certificate-not-loaded",
+    "renewal-overdue", "authority", "authentication-off", "clock", "disk", "disk-damage", "key-quota",
+    "versions", "level", "backup", "backup-failing", "broad-grant", "no-executor", "executor-lost",
+    "executor-copy", "executor-cut-off", "executor-unable", "executor-unreachable", "service-down",
+    "service-degraded", "change-stuck", "service-crashing", "job-unplaceable", "service-failed",
+    "schedule-failing", "tick-stuck", "segments-unserved", "segments-under-replicated",
+    "query-node-failing", "segments-colocated", "segments-unassigned", "query-node-overfull",
+    "application-event-failing", "migration-paused", "migration-waits",
+];
+
 #[derive(Default)]
 pub(super) struct Findings {
     all: Vec<v2::Finding>,
@@ -44,6 +58,7 @@ impl Findings {
     }
 
     fn add(&mut self, severity: Severity, kind: &str, subject: &str, cause: String, next: &str) {
+        debug_assert!(KINDS.contains(&kind), "{kind} is listed");
         if self.all.iter().filter(|it| it.kind == kind).count() >= OF_A_KIND {
             return self.skip(kind, &format!("only the first {OF_A_KIND} are listed"));
         }

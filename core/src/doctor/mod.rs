@@ -18,6 +18,7 @@ mod quorum;
 mod tests;
 
 pub use evidence::{Answer, Evidence, ExecutorEvidence, MasterEvidence, Replication};
+pub use findings::KINDS;
 
 use crate::{
     level::V2_LEVEL,
@@ -127,7 +128,7 @@ fn backups(findings: &mut Findings, evidence: &Evidence, state: &State, within_m
         return;
     }
 
-    // A new cluster is not yet late. Its own time stands still while its log is idle.
+    // A new cluster's first backup is not overdue. Cluster time does not advance while the log is idle.
     let uptimes = evidence.statuses().filter_map(|it| Some(it.work.as_ref()?.uptime_us / 1_000));
     let (age_ms, what) = match state.last_backup_ms() {
         Some(taken_ms) => (evidence.wall_ms.saturating_sub(taken_ms), "the last backup is"),

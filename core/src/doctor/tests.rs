@@ -142,3 +142,10 @@ fn a_cluster_that_others_can_reach_needs_access_control() {
         assert_eq!(verdict(&evidence).findings[0].kind, "authentication-off");
     }
 }
+
+#[test]
+fn the_manual_lists_every_kind_of_finding() {
+    let rows = include_str!("../../../docs/operations/doctor.md").lines();
+    let listed = Vec::from_iter(rows.filter_map(|row| row.strip_prefix("| `")?.split('`').next()));
+    assert_eq!(listed, KINDS);
+}

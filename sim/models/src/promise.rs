@@ -61,4 +61,6 @@ pub enum Promise {
     RejectionJustified,
     SummaryTrue,
     ExplanationTrue,
+    AdmissionTrue,
+    RotationInStep,
 }

@@ -59,7 +59,7 @@ record_as_invariants! {
     ResultKept ServesOn VolumeKept VolumePrompt ReadinessTrue
     CancelWaits CancelForced DeleteTerminal PlaceKept Published RunOnce DrainKind VersionJustified
     SealJustified SegmentFull SegmentClosed ReplicaKept ReplicaPlaced ChannelKept ChannelOwned
-    RequestAnswered RequestEffective RejectionJustified SummaryTrue ExplanationTrue
+    RequestAnswered RequestEffective RejectionJustified SummaryTrue ExplanationTrue AdmissionTrue RotationInStep
 }
 
 impl Reference {

@@ -201,8 +201,10 @@ pub(crate) enum RareRequest {
     Catalog,
     /// Create a source that is a database.
     Source,
-    /// Limit a user, or audit keys. Then log a user out, or change the CA, a join token or an enrolled node.
+    /// Limit a user, or audit keys. Then log a user out.
     Users,
+    /// Change the CA, a join token or an enrolled node.
+    Enrollment,
     /// Raise an alarm about a master that is no member.
     StaleAlarm,
     /// Make a call of etcd's API that changes no key.

@@ -63,6 +63,7 @@ pub(crate) fn first(request: RareRequest, luck: u32) -> Request {
         RareRequest::Catalog => catalog(draws),
         RareRequest::Source => source(draws),
         RareRequest::Users => users(draws),
+        RareRequest::Enrollment => return Request::V2(enrollment::change(draws)),
         RareRequest::StaleAlarm => {
             let kind = pb::AlarmKind::Space.into();
             let alarm =
@@ -98,7 +99,6 @@ pub(crate) fn second(request: RareRequest, luck: u32, answer: &Body) -> Option<R
         RareRequest::Defragment => v2::FreeCompactedRequest::default().into(),
         RareRequest::Forged => stateful_jobs::forged(),
         RareRequest::ReadMaster => v2::NoteBackupRequest::default().into(),
-        RareRequest::Users if luck.is_multiple_of(2) => enrollment::change(draws),
         RareRequest::Users => {
             let user = pick(draws, &GUESTS).to_owned();
             message!(v2::EndLoginRequest { user: user, login: draws.range(1, 3) }).into()

@@ -5,7 +5,7 @@ import pathlib
 
 import pytest
 from joined import Joined
-from members import PORTS, wait_until
+from members import PORTS, run, wait_until
 from programs import TOOLS
 
 # A pair from `age-keygen`, which protects nothing.
@@ -69,7 +69,7 @@ def test_a_user_without_root_gets_only_encrypted_backups_from_which_a_cluster_is
     assert "does not know the join token" in cluster.fails(f"join {executor} {cluster.options('late')}")
 
 
-def test_encrypted_backups_go_to_a_bucket(cluster):
+def test_encrypted_backups_go_to_a_bucket_in_parts_and_can_be_restored(cluster):
     store, bucket = f"127.0.0.1:{next(PORTS)}", pathlib.Path("store/bucket")
     bucket.mkdir(parents=True)
     settings = (
@@ -87,3 +87,19 @@ def test_encrypted_backups_go_to_a_bucket(cluster):
     wait_until("it is replaced", lambda: not first.exists())
 
     assert first.name.endswith(".snapshot.age") and "backup-failing" not in findings(cluster)
+
+    # More than one part of an upload.
+    values = [os.urandom(500_000).hex() for _ in range(18)]
+    for number, value in enumerate(values):
+        cluster(f"kv put large-{number}", stdin=value)
+    cluster.restart_master(f"to = 'http://{store}/bucket/large'\nrecipients = '{PUBLIC}'")
+    (large,) = wait_until("a large backup", lambda: backups(bucket / "large"), seconds=120)
+
+    signed = ("--aws-sigv4", "aws:amz:us-east-1:s3", "-u", "tester:password", "-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD")
+    run("curl", "--fail", *signed, "--output", "saved", f"http://{store}/bucket/large/{large.name}")
+    assert pathlib.Path("saved").stat().st_size > 16 << 20
+
+    cluster.stop("one")
+    pathlib.Path("one").rename("lost")
+    cluster.init(more="--from-backup saved --identity key.txt")
+    assert cluster("kv get large-17").strip() == values[17]

@@ -134,8 +134,8 @@ def test_a_command_that_is_killed_after_any_of_its_files_can_be_repeated(cluster
 
     for step in steps:
         with subprocess.Popen([PROGRAM, *f"{line} {cluster.options(machine)}".split()]) as process:
-            while process.poll() is None and not pathlib.Path(machine, step).exists():
-                time.sleep(0.001)
+            file = pathlib.Path(machine, step)
+            wait_until(step, lambda file=file: process.poll() is not None or file.exists(), pause=0.001)
             process.kill()
             assert process.wait() in (0, -9), step
 
@@ -203,3 +203,14 @@ def test_a_cluster_starts_after_all_its_certificates_have_expired(cluster):
     for command, machine in [("server", "one"), ("server", "two"), ("agent", "executor")]:
         cluster.spawn(PROGRAM, command, "--config", f"{machine}/{command}.toml")
     cluster("job submit --watch -- true")
+
+
+def test_damaged_default_credentials_and_unknown_findings_are_reported(cluster):
+    cluster.init()
+    assert "authentication-off" in cluster.fails("doctor --ignore authentication-of")
+
+    own = pathlib.Path("config/quorate/admin").absolute()
+    shutil.copytree("one/admin", own)
+    (own / "cert.pem").unlink()
+    done = run("env", "-u", "QUORATE_CREDENTIALS", f"XDG_CONFIG_HOME={own.parents[1]}", PROGRAM, "status", "--endpoints", "127.0.0.1:1", "--timeout", "1s", check=False)
+    assert done.stderr.count(f"your credentials are not used: {own}") == 1

@@ -44,7 +44,20 @@ impl<'a> Manifest<'a> {
                 topology: topology.to_owned(),
             })
         };
-        manifest.entries = text.lines().filter_map(entry).collect();
+
+        // A damaged list must not stop the backups.
+        for line in text.lines().filter(|line| !line.trim().is_empty()) {
+            if let Some(entry) = entry(line) {
+                manifest.entries.push(entry);
+            } else {
+                let list = manifest.name();
+                tracing::warn!(
+                    list,
+                    line,
+                    "this line names no backup of this master, so retention ignores it"
+                );
+            }
+        }
         Ok(manifest)
     }
 

@@ -32,7 +32,7 @@ type Store<T> = dyn Fn(v2::Ownership, u64, Vec<Arc<Batch<T>>>) -> Pending<String
 ///
 /// ```no_run
 /// # use {bytes::Bytes, quorate_client::{Routes, client::Batch}, std::{io, sync::Arc}};
-/// # async fn read_log(_: u64, _: u32, _: Bytes) -> io::Result<(Vec<Batch<String>>, Bytes)> { todo!() }
+/// # async fn read_log(_: u64, _: u32, _: Bytes) -> io::Result<(Vec<Batch<String>>, Bytes)> { Ok(Default::default()) }
 /// # async fn upload(_: &str, _: &[Arc<Batch<String>>]) -> io::Result<()> { Ok(()) }
 /// # async fn example(client: quorate_client::Client, routes: Routes) -> Result<(), Box<dyn std::error::Error>> {
 /// use quorate_client::{client::Writer, message, v2};

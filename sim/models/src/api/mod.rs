@@ -4,12 +4,14 @@
 //! This model compares what a client is told with what another client could read at the same moment.
 
 mod effects;
+mod enrollment;
 mod explanations;
 mod objects;
 mod summaries;
 mod users;
 
 use crate::judge::{Judge, Promise};
+use enrollment::Enrollment;
 use quorate_core::{
     command::LogCommand,
     state::{ApplyOutcome, State},
@@ -30,6 +32,7 @@ const SHOWN_CHARACTERS: usize = 300;
 #[derive(Clone, Default)]
 pub(crate) struct Api {
     users: Users,
+    enrollment: Enrollment,
 }
 
 impl Api {
@@ -50,6 +53,8 @@ impl Api {
         if reply.index != state.index().0 {
             return;
         }
+
+        self.enrollment.committed(judge, state, command, reply);
 
         let request = || String::from_iter(format!("{command:?}").chars().take(SHOWN_CHARACTERS));
         if let Some(Reply::Refusal(refusal)) = &reply.body {

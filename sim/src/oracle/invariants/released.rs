@@ -131,6 +131,7 @@ impl Invariant {
             Self::RequestEffective => Rule::AnswerCommitted,
             Self::RejectionJustified => Rule::ValidTaken,
             Self::SummaryTrue | Self::ExplanationTrue => Rule::ListTrue,
+            Self::AdmissionTrue | Self::RotationInStep => Rule::RightNeeded,
             Self::VersionJustified => Rule::RollsGently,
             Self::ExpiryJustified => Rule::DeathLast,
             Self::ResultKept => Rule::ResultTrue,

@@ -343,6 +343,8 @@ invariants! {
     RejectionJustified = "M5 a request is rejected only for a cause",
     SummaryTrue = "M5 lists and totals agree with the records",
     ExplanationTrue = "M5 the history, the reasons to wait and the warnings of a job agree with its tasks",
+    AdmissionTrue = "M5 a node joins only with a valid token, and renews only with its own key",
+    RotationInStep = "M5 a CA rotation takes each step exactly when all nodes have taken the one before",
     VersionJustified = "M3 a service gets a new version exactly when its tasks have to be replaced",
     ResultKept = "M3 a task does not run again if its executor has returned with the result, or if its job forbids that",
     ServesOn = "M3 the end of a fault, or a shutdown, stops a serving task only when it is replaced",

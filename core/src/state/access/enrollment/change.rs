@@ -7,6 +7,7 @@ use super::{
 use crate::{
     level::ENROLLMENT_LEVEL,
     limits::{ENROLLED_NODES, JOIN_TOKENS},
+    mark::{self, CodePath},
     refuse::{already_exists, invalid, not_found, precondition},
     state::{
         Area,
@@ -164,6 +165,7 @@ fn enroll(txn: &mut Txn<'_>, request: v2::Enroll) -> Done {
         None => txn.tables().users.contains_key(&id),
     };
     if is_taken {
+        mark::reach(CodePath::NodeNameTaken);
         let removal = match known.filter(|_| role == NodeRole::Master) {
             Some(master) => format!("member remove {}", master.member),
             None => format!("node remove {id}"),
@@ -191,6 +193,7 @@ fn enroll(txn: &mut Txn<'_>, request: v2::Enroll) -> Done {
     let mut node = message!(v2::EnrolledNode { id: id.clone(), member: member, in_use: Some(in_use) });
     (node.role, node.key_hash, node.hosts) = (request.role, request.key_hash, request.hosts);
     txn.put(&id, node);
+    mark::reach(CodePath::NodeEnrolled);
     Ok(())
 }
 

@@ -9,7 +9,10 @@
 //! The first step needs no signature. So a rotation also repairs a cluster that was restored from a backup with an older CA.
 
 use super::{super::Txn, Enrollment};
-use crate::refuse::precondition;
+use crate::{
+    mark::{self, CodePath},
+    refuse::precondition,
+};
 use quorate_proto::{
     v1 as pb,
     v2::{self, NodeRole},
@@ -107,9 +110,13 @@ impl<'a> Enrollment<'a> {
 
 /// Takes each step of a rotation that waits for no node.
 pub(super) fn advance(txn: &mut Txn<'_>) {
+    mark::reach_if(super::read(txn).awaited().next().is_some(), CodePath::RotationWaits);
+
     while super::read(txn).can_advance() {
+        let has_nodes = super::read(txn).nodes().next().is_some();
         txn.edit(&(), |all: &mut v2::Authorities| {
             if all.is_next_trusted {
+                mark::reach_if(has_nodes, CodePath::RotationEnds);
                 all.current = all.next.take();
                 all.rotation_wall_ms = 0;
             }

@@ -83,6 +83,7 @@ pub(crate) fn users(draft: &mut Draft) {
         }
     }
     draft.rare_requests(&[RareRequest::Users], 1_500);
+    draft.rare_requests(&[RareRequest::Enrollment], 60);
 }
 
 fn work(draft: &Draft) -> Operation {

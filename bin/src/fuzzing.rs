@@ -55,7 +55,8 @@ pub fn jobs(name: &Path, text: &str) -> Parsed<Vec<Job>> {
     let mut documents = document::parse(name, text);
     documents.iter_mut().flatten().for_each(remove_sources);
 
-    let jobs = job::file::of_documents([(name, documents)]).map_err(message)?;
+    let jobs =
+        job::file::of_documents([(name, documents)], &job::variables::Values::default()).map_err(message)?;
     let shown = |job: job::file::JobFile| {
         let fields = Fields::of(&job.kept).0;
         (job.id, job.definition, fields)

@@ -112,6 +112,11 @@ fn zoned(time: u64, zone: &TimeZone) -> ZonedDateTime {
     second.unwrap_or(Timestamp::MAX).to_zoned_datetime(zone.clone())
 }
 
+/// A time in UTC, to the second, in the format of RFC 3339.
+pub(crate) fn rfc_3339(time: u64) -> String {
+    zoned(time, &TimeZone::UTC).strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
+}
+
 fn unix(time: &ZonedDateTime) -> u64 {
     time.timestamp().as_millisecond().try_into().unwrap_or(0)
 }

@@ -31,6 +31,7 @@ mod participants;
 mod places;
 pub(crate) mod properties;
 mod purpose;
+pub mod references;
 mod requests;
 pub(crate) mod sources;
 mod specification;
@@ -40,8 +41,9 @@ mod validate;
 
 pub(crate) use catalog::row_bytes;
 pub use definition::applied_definition;
-pub(crate) use definition::definition_level;
+pub(crate) use definition::{definition_level, needs_identity, needs_job_actions};
 pub use field::is_volume_name;
+pub(crate) use options::default_update;
 pub(crate) use options::pattern;
 pub use options::{applied_specification, dependency_order, is_relative_path};
 pub(crate) use purpose::Purpose;

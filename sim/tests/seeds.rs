@@ -66,27 +66,6 @@ fn what_few_seeds_leave_out_is_listed() {
 }
 
 #[test]
-#[cfg_attr(debug_assertions, ignore = "needs an optimised build: cargo xtask sim")]
-fn a_known_fault_fails_a_run_only_if_it_is_included() {
-    let scratch = Scratch::new("known");
-    for fault in quorate_models::KnownFault::all().map(quorate_models::KnownFault::name) {
-        let run = sim(&scratch, &["run", "--include", fault, "--max-failures", "1", "--no-shrink"]);
-        let report = error(&run);
-        assert_eq!(run.status.code(), Some(1), "{report}");
-
-        let (_, command) = report.split_once("cargo sim replay ").expect("there is a replay command");
-        let words = Vec::from_iter(command.lines().next().unwrap().split(' '));
-        assert_eq!(words[1..], ["--include", fault]);
-        assert_eq!(sim(&scratch, &[&["replay"], &words[..]].concat()).status.code(), Some(1));
-        assert_eq!(sim(&scratch, &["replay", words[0]]).status.code(), Some(0));
-    }
-
-    let unknown = sim(&scratch, &["run", "--include", "everything"]);
-    assert_eq!(unknown.status.code(), Some(2));
-    assert!(error(&unknown).contains("one of: change-ignores-after"), "{}", error(&unknown));
-}
-
-#[test]
 fn a_search_ends_with_the_last_seed_that_there_is() {
     let limits = Limits { duration_min_ms: 1_000, duration_max_ms: 1_000, faults: true };
     // With more threads than seeds, one thread asks for the seed after the last.

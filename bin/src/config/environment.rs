@@ -12,7 +12,7 @@ use crate::{
 /// The prefix of all variables of Quorate.
 const PREFIX: &str = "QUORATE_";
 /// Known variables that are not settings of a role: those of the command line, and those that tasks get.
-const OTHERS: [&str; 20] = [
+const OTHERS: [&str; 22] = [
     "QUORATE_CREDENTIALS",
     "QUORATE_CACERT",
     "QUORATE_CERT",
@@ -29,6 +29,8 @@ const OTHERS: [&str; 20] = [
     "QUORATE_CONFIG",
     "QUORATE_JOB",
     "QUORATE_TASK",
+    "QUORATE_TASKS",
+    "QUORATE_RUN_TIME",
     "QUORATE_EPOCH",
     "QUORATE_EXECUTOR",
     "QUORATE_BROKER",

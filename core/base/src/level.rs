@@ -128,6 +128,10 @@ pub const APPLICATION_LEVEL: u32 = 11;
 /// From this level on, the cluster can have its own CA, and admit nodes that have a join token.
 pub const ENROLLMENT_LEVEL: u32 = 11;
 
+/// From this level on, a submitted job takes every command, a batch job can be retried, a step can have its own image,
+/// and a rolling update waits for the jobs in `after` and for the promotion of its canaries.
+pub const JOB_ACTIONS_LEVEL: u32 = 11;
+
 /// The newest feature level that shipped programs know.
 pub const SHIPPED_LEVEL: u32 = 11;
 

@@ -195,6 +195,8 @@ pub const FORGOTTEN_JOBS: usize = 64;
 pub const JOB_KEEP_MS: (u64, u64) = (315_360_000_000, 604_800_000);
 /// Maximum number of tasks in one job.
 pub const JOB_TASKS: u32 = 10_000;
+/// Maximum number of canary tasks in a rolling update.
+pub const CANARIES: u32 = 1_000;
 /// Maximum number of command arguments. The same limit applies to environment variables.
 pub const ARGUMENTS: usize = 256;
 /// Maximum total size of a command's arguments, in bytes. The same limit applies to its environment.

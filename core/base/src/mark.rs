@@ -488,6 +488,14 @@ marks! {
     NodeNameTaken = "enrollment: a node asks for the name of another",
     RotationWaits = "enrollment: a CA rotation waits for a node",
     RotationEnds = "enrollment: a CA rotation ends in a cluster that has nodes",
+    JobAdopted = "job: a submitted job gets versions, because a user changes it",
+    RetryKeepsWork = "job: a retry leaves finished tasks or steps as they are",
+    RetryAwaitsStop = "job: a retried task waits for an attempt that is still stopping",
+    UpdateAwaitsJob = "job: a rolling update waits for a job in `after`",
+    UpdateLosesJob = "job: a rolling update fails because a job in `after` will not finish",
+    PreviousVersionPlaced = "job: a task starts in the previous version during a rolling update",
+    CanariesPromoted = "job: a user promotes the canaries of a rolling update",
+    CanariesPromotedByTime = "job: the canaries of a rolling update have been healthy for `promote_after`",
 }
 
 #[cfg(feature = "marks")]

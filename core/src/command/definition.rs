@@ -1,13 +1,15 @@
 //! Checks a job's definition of `quorate.v2`. The check of an option that only a tail can hold belongs here.
 
 use super::{
+    container,
     extension::require_port,
     field::{Checked, at_most, number, require, volume_name},
     options::{health, is_relative_path, is_variable, selectors, with_tail},
+    references,
 };
 use crate::{
-    level::{IDENTITY_LEVEL, V2_LEVEL},
-    limits::{NAME_BYTES, REPLACE_AFTER_MS, TASK_VOLUMES},
+    level::{IDENTITY_LEVEL, JOB_ACTIONS_LEVEL, V2_LEVEL},
+    limits::{CANARIES, NAME_BYTES, REPLACE_AFTER_MS, TASK_VOLUMES},
 };
 use quorate_proto::{v1 as pb, v2, wire::Wire as _};
 
@@ -27,6 +29,8 @@ pub fn applied_definition(
     check_service_options(&given)?;
     check_interruptions(&given)?;
     check_volumes(&mut given)?;
+    check_canaries(&given)?;
+    check_port_references(&given)?;
 
     let (specification, mut tail) = given.split()?;
     if let Some(check) = tail.as_mut().and_then(|tail| tail.readiness.as_mut()) {
@@ -34,6 +38,7 @@ pub fn applied_definition(
     }
     let tail_bytes = tail.as_ref().map_or(0, v2::JobDefinition::encoded_len);
     let applied = with_tail(id, Some(&specification), tail_bytes)?;
+    tail.iter().try_for_each(|tail| check_step_containers(&tail.steps, &applied))?;
 
     // The check of a specification has taken 0 tasks for the default.
     Ok((pb::JobSpecification { tasks: specification.tasks, ..applied }, tail))
@@ -44,14 +49,91 @@ pub(crate) fn definition_level(
     specification: Option<&pb::JobSpecification>,
     tail: Option<&v2::JobDefinition>,
 ) -> u32 {
+    match tail {
+        Some(tail) if needs_job_actions(tail) => JOB_ACTIONS_LEVEL,
+        Some(tail) if needs_identity(specification, tail) => IDENTITY_LEVEL,
+        _ => V2_LEVEL,
+    }
+}
+
+/// Whether a job has options that only an executor with a durable identity knows.
+pub(crate) fn needs_identity(specification: Option<&pb::JobSpecification>, tail: &v2::JobDefinition) -> bool {
     let is_batch = specification.is_some_and(|it| it.r#type() == pb::JobType::Batch);
-    let needs_identity = tail.is_some_and(|tail| {
-        tail.fail_if_interrupted
-            || tail.readiness.is_some()
-            || !tail.volumes.is_empty()
-            || (is_batch && tail.disconnect.is_some())
-    });
-    if needs_identity { IDENTITY_LEVEL } else { V2_LEVEL }
+    tail.fail_if_interrupted
+        || tail.readiness.is_some()
+        || !tail.volumes.is_empty()
+        || (is_batch && tail.disconnect.is_some())
+}
+
+/// Whether a job has canaries, steps with their own images, or references to ports.
+pub(crate) fn needs_job_actions(tail: &v2::JobDefinition) -> bool {
+    tail.update.is_some_and(|it| it.canaries != 0) || !tail.steps.is_empty() || tail.expands_ports
+}
+
+fn check_canaries(given: &v2::JobDefinition) -> Checked<()> {
+    let v2::UpdatePolicy { canaries, promote_after_ms, .. } = given.update.unwrap_or_default();
+    number("update.canaries", canaries, 1, CANARIES, 0)?;
+    number("update.promote_after_ms", promote_after_ms, 1, REPLACE_AFTER_MS, 0)?;
+
+    require(
+        canaries != 0 || promote_after_ms == 0,
+        "update.promote_after is set: the job has no `update.canaries`",
+    )?;
+    require(
+        canaries == 0 || given.r#type() != v2::JobType::System,
+        "update.canaries is set for a system job, whose tasks come and go with the executors: \
+         try the version in a second job with `placement.required`",
+    )
+}
+
+fn check_port_references(given: &v2::JobDefinition) -> Checked<()> {
+    if !given.expands_ports {
+        return Ok(());
+    }
+
+    let has_port = |name: &str| given.ports.iter().any(|port| port.name == name);
+    let has_main_port = given.first_port != 0 || given.ports.len() == 1 || has_port("http");
+    let check = |field: &str, text: &String| {
+        let mut names = references::split(text, references::is_port).into_iter().filter_map(|(_, name)| name);
+        let unknown = names.find(|name| !name.strip_prefix("port.").map_or(has_main_port, has_port));
+        let Some(name) = unknown else { return Ok(()) };
+
+        let known =
+            Vec::from_iter(given.ports.iter().map(|port| format!("${{port.{}}}", port.name))).join(", ");
+        let known = if known.is_empty() { "has no named `ports`".to_owned() } else { format!("has {known}") };
+        require(false, &format!("{field} refers to ${{{name:.80}}}: the job {known}"))
+    };
+    let command = |field: &str, argv: &[String], container: &Option<v2::Container>| {
+        let entrypoint = container.iter().flat_map(|it| &it.entrypoint);
+        entrypoint.chain(argv).try_for_each(|text| check(field, text))
+    };
+
+    command("argv", &given.argv, &given.container)?;
+    given.health.iter().try_for_each(|it| command("health.argv", &it.argv, &None))?;
+    given.readiness.iter().try_for_each(|it| command("readiness.argv", &it.argv, &None))?;
+    for (at, step) in given.steps.iter().enumerate() {
+        command(&format!("steps[{at}].argv"), &step.argv, &step.container)?;
+    }
+    given.environment.iter().try_for_each(|it| check(&format!("environment.{:.80}", it.name), &it.value))
+}
+
+/// Checks the container of each step as if it were the job's.
+#[allow(clippy::disallowed_methods, reason = "a request has the released encoding")]
+fn check_step_containers(with_container: &[v2::Step], job: &pb::JobSpecification) -> Checked<()> {
+    for (at, step) in job.options().steps.iter().enumerate() {
+        let own = with_container.iter().find(|it| it.name == step.name).and_then(|it| it.container.clone());
+        let Some(v2::Container { image, entrypoint, pull, .. }) = own else { continue };
+
+        let extension = job.options().extension();
+        let ports = extension.container.map(|it| it.ports).unwrap_or_default();
+        let mut own = pb::Container { image, entrypoint, pull, ports };
+        container::check(&mut own, job, job.options(), &extension.ports).map_err(|refusal| {
+            let is_own = ["image", "entrypoint", "pull"].iter().any(|key| refusal.message.starts_with(key));
+            let field = if is_own { "" } else { "image is set, and " };
+            pb::Refusal { message: format!("steps[{at}].{field}{}", refusal.message), ..refusal }
+        })?;
+    }
+    Ok(())
 }
 
 fn check_interruptions(given: &v2::JobDefinition) -> Checked<()> {

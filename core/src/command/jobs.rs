@@ -8,7 +8,10 @@ use super::{
 };
 use crate::limits::{ARGUMENT_BYTES, PATH_BYTES};
 use pb::{change_registry_request::Change, client_request::Body};
-use quorate_proto::{v1 as pb, wire::Wire};
+use quorate_proto::{v1 as pb, v2, wire::Wire};
+
+/// The start of the year 9999, in Unix seconds.
+const LAST_RUN_TIME: u64 = 253_370_764_800;
 
 pub(crate) fn command(request: impl Into<Body>) -> LogCommand {
     LogCommand::Jobs { request: Box::new(pb::ClientRequest { body: Some(request.into()) }) }
@@ -36,14 +39,31 @@ pub(super) fn control(request: &pb::ControlJobRequest) -> Checked<LogCommand> {
 
 pub(super) fn run(request: &pb::RunJobRequest) -> Checked<LogCommand> {
     job_id(&request.id)?;
-    let parameters = pairs("parameters", &request.parameters)?;
+    let parameters = parameters(&request.parameters)?;
+    Ok(command(pb::RunJobRequest { request_id: None, id: request.id.clone(), parameters }))
+}
 
+pub(super) fn run_at(request: &v2::RunJobRequest) -> Checked<LogCommand> {
+    job_id(&request.id)?;
+    let time = request.time.unwrap_or(0);
+    require(
+        time <= LAST_RUN_TIME,
+        &format!("time is {time}: it must be in Unix seconds, and at most {LAST_RUN_TIME}"),
+    )?;
+
+    let mut checked = request.clone();
+    (checked.request_id, checked.parameters) = (None, parameters(&request.parameters)?);
+    Ok(LogCommand::RunJob { request: Box::new(checked) })
+}
+
+fn parameters(given: &[pb::Pair]) -> Checked<Vec<pb::Pair>> {
+    let parameters = pairs("parameters", given)?;
     let bytes: usize = parameters.iter().map(|pair| pair.name.len() + pair.value.len()).sum();
     require(
         bytes <= ARGUMENT_BYTES,
         &format!("parameters has {bytes} bytes: {ARGUMENT_BYTES} is the limit"),
     )?;
-    Ok(command(pb::RunJobRequest { request_id: None, id: request.id.clone(), parameters }))
+    Ok(parameters)
 }
 
 pub(super) fn registry(request: &pb::ChangeRegistryRequest) -> Checked<LogCommand> {

@@ -300,6 +300,13 @@ pub(super) fn health(field: &str, check: &mut pb::HealthCheck, has_port: bool) -
     Ok(())
 }
 
+/// The update policy of a service that states none.
+pub(crate) fn default_update() -> pb::UpdatePolicy {
+    let mut policy = pb::UpdatePolicy::default();
+    update(&mut policy).expect("the defaults are valid");
+    policy
+}
+
 fn update(policy: &mut pb::UpdatePolicy) -> Checked<()> {
     policy.parallel = number("update.parallel", policy.parallel, 1, JOB_TASKS, 1)?;
     let healthy = number("update.healthy_for_ms", policy.healthy_for_ms, 1, OPTION_MS / 2, 10_000)?;

@@ -180,6 +180,9 @@ impl LogCommand {
 
         let command = match &request.body {
             Some(BodyV2::ApplyJob(it)) => apply_job(it)?,
+            Some(BodyV2::RetryJob(it)) => Self::RetryJob { id: job_id(&it.id)? },
+            Some(BodyV2::PromoteJob(it)) => Self::PromoteJob { id: job_id(&it.id)? },
+            Some(BodyV2::RunJob(it)) => jobs::run_at(it)?,
             Some(BodyV2::RegisterExecutor(it)) => executors::join(it)?,
             Some(BodyV2::DeleteVolume(it)) => executors::delete_volume(it)?,
             Some(BodyV2::Skip(it)) => {

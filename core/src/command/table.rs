@@ -25,8 +25,8 @@ use super::{
 };
 use crate::{
     level::{
-        APPLICATION_LEVEL, EARLY_RENEWALS_LEVEL, ENROLLMENT_LEVEL, FIRST_LEVEL, IDENTITY_LEVEL, JOBS_LEVEL,
-        KEYS_LEVEL, OPERATED_LEVEL, TIMESTAMPS_LEVEL, USERS_LEVEL, V2_LEVEL,
+        APPLICATION_LEVEL, EARLY_RENEWALS_LEVEL, ENROLLMENT_LEVEL, FIRST_LEVEL, IDENTITY_LEVEL,
+        JOB_ACTIONS_LEVEL, JOBS_LEVEL, KEYS_LEVEL, OPERATED_LEVEL, TIMESTAMPS_LEVEL, USERS_LEVEL, V2_LEVEL,
     },
     types::{
         AttemptId, ExecutorId, Incarnation, JobId, LeaseId, NodeId, Revision, SessionId, StorageId, Timestamp,
@@ -258,6 +258,18 @@ macro_rules! with_commands {
             }
                 => 256, (Jobs, definition_level(request.specification.as_ref(), tail.as_deref()), Session,
                     grows: true, reads_values: false);
+
+            /// Runs the failed and canceled parts of a batch job again.
+            RetryJob { id: JobId as job_id }
+                => 262, (Jobs, JOB_ACTIONS_LEVEL, Session, grows: false, reads_values: false);
+
+            /// Lets a rolling update go on beyond its canaries.
+            PromoteJob { id: JobId as job_id }
+                => 263, (Jobs, JOB_ACTIONS_LEVEL, Session, grows: false, reads_values: false);
+
+            /// Starts a run that has a logical time.
+            RunJob { request: Box<v2::RunJobRequest> as message }
+                => 264, (Jobs, JOB_ACTIONS_LEVEL, Session, grows: true, reads_values: false);
 
             // The catalog.
 

@@ -55,7 +55,9 @@ impl Job<'_> {
 
         let is_faulty = healthy < wanted && self.state.tasks(id).any(|(key, task)| self.is_faulty(key, task));
         // An update that has not failed yet will roll back or halt by its own deadline.
-        let is_updating = self.record.progress().change().is_some_and(|it| it.failure.is_empty());
+        let is_waiting = self.state.update_hold(id).is_some_and(v2::UpdateHold::is_waiting);
+        let is_updating =
+            !is_waiting && self.record.progress().change().is_some_and(|it| it.failure.is_empty());
 
         if is_faulty && healthy == 0 {
             findings.critical("service-down", &self.subject(), cause, &next);

@@ -33,8 +33,10 @@ const STORIES: [(&str, &str); 16] = [
     ("preemption", "register set-project set-policy list-policies apply-crowding apply-crowding:3 +wait place report:1 get-job:1"),
     ("job-master", "register set-type apply-job-master report open-resource persist-resource put-entry delete-entry detail query \
         start-worker stop-worker report:11 forget-worker remove-resource garbage cleaned fail report:3 delete-job set-type:1 delete-type:1"),
-    ("collections", "timestamps raise-bound ids create-collection create-partition assign seal report-rows drop-partition drop-collection \
-        clean-catalog list-collections create-tenant drop-tenant configure unconfigure"),
+    ("collections-and-job-actions", "timestamps raise-bound ids create-collection create-partition assign seal report-rows drop-partition drop-collection \
+        clean-catalog list-collections create-tenant drop-tenant configure unconfigure \
+        register apply-canaries report apply-canaries:1 report:3 place report +wait place promote-job \
+        cancel report:3 +wait force-cancel delete-job apply-batch:8 cancel report:3 +wait force-cancel run-at retry-job"),
     ("volumes-and-participants", "join-executor apply-stateful:2 place report report-executor +wait cancel +wait report:1 \
         delete-volume report-executor join-executor:2 \
         register-participant:2 place define place define:1 place define:2 assign statistics place define:3 register-participant \

@@ -86,7 +86,7 @@ pub(super) fn executor(state: &State, variant: &mut Variant) -> pb::Executor {
 }
 
 /// The id of a job, which may be a run, a step or a job worker.
-fn job(state: &State, variant: &mut Variant) -> String {
+pub(super) fn job(state: &State, variant: &mut Variant) -> String {
     variant.of(state.jobs()).map(|(_, job)| job.id.clone()).unwrap_or_default()
 }
 

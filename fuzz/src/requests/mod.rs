@@ -2,6 +2,7 @@
 //!
 //! A request takes four bytes: its kind, two for its [`Variant`], and one for its caller and for whether a byte of it is damaged.
 
+mod actions;
 pub(crate) mod application;
 mod catalog;
 mod cluster;
@@ -32,7 +33,7 @@ type KindV2 = (&'static str, fn(&State, &mut Variant) -> v2::Request);
 
 // A byte of an input chooses a kind by its place in these lists, so the corpus depends on their order.
 const FEATURES: [&[Kind]; 5] = [cluster::KINDS, keys::KINDS, jobs::KINDS, catalog::KINDS, sources::KINDS];
-const FEATURES_V2: [&[KindV2]; 9] = [
+const FEATURES_V2: [&[KindV2]; 10] = [
     definitions::KINDS,
     orders::KINDS,
     definitions::CONTAINER_KINDS,
@@ -42,6 +43,7 @@ const FEATURES_V2: [&[KindV2]; 9] = [
     volumes::KINDS,
     application::KINDS,
     enrollment::KINDS,
+    actions::KINDS,
 ];
 
 const USERS: [&str; 2] = [ROOT, "ann"];

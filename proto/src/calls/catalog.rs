@@ -81,6 +81,21 @@ impl CallV2 for v2::GetVersionRequest {
     }
 }
 
+/// Declares the calls that answer with the change of a job.
+macro_rules! job_changes {
+    ($($request:ident)*) => {$(
+        impl CallV2 for v2::$request {
+            type Reply = v2::JobChange;
+
+            fn reply(reply: Reply) -> Option<Self::Reply> {
+                if let Body::JobChange(change) = reply.released?.body? { Some(change.into()) } else { None }
+            }
+        }
+    )*};
+}
+
+job_changes!(RetryJobRequest PromoteJobRequest RunJobRequest);
+
 impl CallV2 for v2::ListVolumesRequest {
     type Reply = v2::ListVolumesReply;
 

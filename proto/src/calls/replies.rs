@@ -46,9 +46,11 @@ impl v2::ReplyTail {
             identity,
             volumes,
             application,
+            holds,
         } = self;
         let of_jobs = jobs.is_empty() && wanted.is_none() && attempts.is_empty() && images.is_empty();
-        let of_services = health.is_empty() && measured.is_none() && failed_stand_in.is_none();
+        let of_services =
+            health.is_empty() && holds.is_empty() && measured.is_none() && failed_stand_in.is_none();
         let of_history = lost.is_empty() && version.is_none();
         let of_executors = executor_orders.is_none() && identity.is_none() && volumes.is_none();
         let of_others =
@@ -66,6 +68,12 @@ impl v2::ReplyTail {
     #[must_use]
     pub fn of_job(&self, id: &str) -> Option<&JobDefinition> {
         self.jobs.iter().find(|it| it.job == id)?.tail.as_ref()
+    }
+
+    /// The hold on the rolling update of a job in the reply, if it has one.
+    #[must_use]
+    pub fn hold_of(&self, id: &str) -> Option<&v2::UpdateHold> {
+        self.holds.iter().find(|it| it.job == id)?.hold.as_ref()
     }
 
     /// The tail of an attempt whose specification is in the reply, if it has one.

@@ -41,7 +41,19 @@ alike! {
     PublishRule = PublishRule { port, key, value }
     RetryPolicy = RetryPolicy { max_failures, backoff_initial_ms, backoff_max_ms, backoff_growth_percent, reset_after_ms }
     Schedule = Schedule { cron, time_zone, skip_after_ms, overlap, history }
-    Step = Step { name, argv, tasks, after, resources }
+}
+
+impl From<v1::Step> for v2::Step {
+    fn from(v1::Step { name, argv, tasks, after, resources }: v1::Step) -> Self {
+        Self { name, argv, tasks, after, resources, container: None }
+    }
+}
+
+/// Leaves out the step's container, which only a tail can hold.
+impl From<v2::Step> for v1::Step {
+    fn from(v2::Step { name, argv, tasks, after, resources, container: _ }: v2::Step) -> Self {
+        Self { name, argv, tasks, after, resources }
+    }
 }
 
 impl From<v1::JobChange> for v2::JobChange {
@@ -64,9 +76,18 @@ impl v2::Job {
             rollout: record.progress().rollout_kind().into(),
             missed_run: record.missed_run().unwrap_or_default().to_owned(),
             health: tail.health_of(&record.id).cloned(),
+            hold: tail.hold_of(&record.id).cloned(),
             usage: tail.measured.iter().flat_map(|it| &it.tasks).cloned().collect(),
             status: Some(status),
         }
+    }
+}
+
+impl v2::UpdateHold {
+    /// Whether the update has nothing to do until another job is ready, or until its promotion.
+    #[must_use]
+    pub fn is_waiting(&self) -> bool {
+        !self.awaits.is_empty() || self.healthy_since_ms != 0
     }
 }
 
@@ -191,19 +212,29 @@ impl JobDefinition {
         self.files = converted(files);
         self.first_port = first_port;
         self.health = health.map(health_of);
-        let start_first = self.starts_first();
+        let of_tail = self.update.unwrap_or_default();
         self.update =
             update.map(|v1::UpdatePolicy { parallel, healthy_for_ms, deadline_ms, halt_on_failure }| {
-                v2::UpdatePolicy { parallel, healthy_for_ms, deadline_ms, halt_on_failure, start_first }
+                v2::UpdatePolicy { parallel, healthy_for_ms, deadline_ms, halt_on_failure, ..of_tail }
             });
         self.schedule = schedule.map(|it| v2::Schedule { cron: crontab_of(&it.cron), ..it.into() });
         self.after = after;
-        self.steps = converted(steps);
+        self.add_steps(steps);
         self.engine = engine.map(|engine| v2::Engine { r#type: engine.r#type, config: engine.config });
 
         // A secret has its value only on the way to an executor.
         for v1::Secret { variable, path, key, file, value: _ } in secrets {
             self.secrets.push(v2::Secret { variable, path, key, file, restart: false });
+        }
+    }
+
+    /// The tail lists only the steps that have a container.
+    fn add_steps(&mut self, steps: Vec<v1::Step>) {
+        let of_tail = core::mem::replace(&mut self.steps, converted(steps));
+        for v2::Step { name, container, .. } in of_tail {
+            if let Some(step) = self.steps.iter_mut().find(|step| step.name == name) {
+                step.container = container;
+            }
         }
     }
 
@@ -383,7 +414,7 @@ impl JobDefinition {
             update: self.take_update(),
             schedule: self.schedule.take().map(Into::into),
             after: take(&mut self.after),
-            steps: converted(take(&mut self.steps)),
+            steps: self.take_steps(),
             engine: self.engine.take().map(|v2::Engine { r#type, config }| v1::EngineJob {
                 r#type,
                 config,
@@ -394,11 +425,28 @@ impl JobDefinition {
         options
     }
 
-    fn take_update(&mut self) -> Option<v1::UpdatePolicy> {
-        let v2::UpdatePolicy { parallel, healthy_for_ms, deadline_ms, halt_on_failure, start_first } =
-            self.update.take()?;
+    fn take_steps(&mut self) -> Vec<v1::Step> {
+        let steps = take(&mut self.steps);
+        for step in steps.iter().filter(|step| step.container.is_some()) {
+            let (name, container) = (step.name.clone(), step.container.clone());
+            self.steps.push(v2::Step { name, container, ..Default::default() });
+        }
+        converted(steps)
+    }
 
-        self.update = start_first.then(|| v2::UpdatePolicy { start_first, ..Default::default() });
+    fn take_update(&mut self) -> Option<v1::UpdatePolicy> {
+        let v2::UpdatePolicy {
+            parallel,
+            healthy_for_ms,
+            deadline_ms,
+            halt_on_failure,
+            start_first,
+            canaries,
+            promote_after_ms,
+        } = self.update.take()?;
+
+        let tail = v2::UpdatePolicy { start_first, canaries, promote_after_ms, ..Default::default() };
+        self.update = Some(tail).filter(|tail| *tail != v2::UpdatePolicy::default());
         Some(v1::UpdatePolicy { parallel, healthy_for_ms, deadline_ms, halt_on_failure })
     }
 

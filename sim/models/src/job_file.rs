@@ -39,6 +39,8 @@ pub(crate) struct JobFile {
     pub(crate) retry: pb::RetryPolicy,
     pub(crate) update: pb::UpdatePolicy,
     pub(crate) starts_first: bool,
+    pub(crate) canaries: u32,
+    pub(crate) promote_after: Option<Duration>,
     pub(crate) outlives_lease: bool,
     pub(crate) replace_after: Duration,
     pub(crate) after: Vec<JobId>,
@@ -68,6 +70,7 @@ impl JobFile {
         let tolerant_schedule =
             options.schedule.as_ref().filter(|it| !(1..1_000).contains(&it.skip_after_ms));
         let disconnect = tail.and_then(|tail| tail.disconnect);
+        let newer_update = tail.and_then(|tail| tail.update).unwrap_or_default();
 
         Self {
             is_service: specification.r#type() == pb::JobType::Service,
@@ -106,6 +109,8 @@ impl JobFile {
             retry: specification.retry.unwrap_or_default(),
             update: options.update.unwrap_or_default(),
             starts_first: tail.is_some_and(v2::JobDefinition::starts_first),
+            canaries: newer_update.canaries,
+            promote_after: limit(newer_update.promote_after_ms),
             outlives_lease: disconnect.is_some(),
             replace_after: Duration::from_millis(disconnect.map_or(0, |it| it.replace_after_ms)),
             after: job_ids(&options.after),

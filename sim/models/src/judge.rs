@@ -2,7 +2,7 @@
 
 pub(crate) use crate::promise::Promise;
 
-use crate::{calm::Calm, known::KnownFault, observation::Settings};
+use crate::{calm::Calm, observation::Settings};
 use core::time::Duration;
 use quorate_core::{limits::HEARTBEATS_INFLIGHT, types::Time};
 
@@ -28,17 +28,6 @@ pub(crate) struct Judge<'a> {
 impl Judge<'_> {
     pub(crate) fn check(&mut self, promise: Promise, is_kept: bool, message: impl Fn() -> String) {
         self.verdicts.record(promise, is_kept, &message);
-    }
-
-    pub(crate) fn includes(&self, fault: KnownFault) -> bool {
-        self.settings.included.contains(&fault)
-    }
-
-    /// Checks a promise that the product is known to break, if the run includes that fault.
-    pub(crate) fn check_known(&mut self, fault: KnownFault, is_kept: bool, message: impl Fn() -> String) {
-        if self.includes(fault) {
-            self.check(fault.promise(), is_kept, || format!("{} (known fault {})", message(), fault.name()));
-        }
     }
 
     /// Checks a promise that was made at `since` and is still open. The cluster has `allowed` and its reaction

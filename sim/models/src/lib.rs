@@ -20,7 +20,6 @@ mod files;
 mod job_file;
 mod jobs;
 mod judge;
-mod known;
 mod observation;
 mod promise;
 mod requests;
@@ -30,7 +29,6 @@ mod status;
 mod tests;
 
 pub use judge::Verdicts;
-pub use known::KnownFault;
 pub use observation::{Exit, Observation, ProcessEvent, Scope, Settings};
 pub use promise::Promise;
 

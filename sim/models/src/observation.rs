@@ -1,6 +1,5 @@
 //! What a driver tells the models, apart from the committed log.
 
-use crate::known::KnownFault;
 use core::time::Duration;
 use quorate_core::{
     agent,
@@ -44,8 +43,6 @@ pub struct Settings {
     pub hears_participants: bool,
     /// Whether the processes of jobs with `disconnect` can outlive an executor that has a durable identity.
     pub keeps_survivors: bool,
-    /// The known faults of the product that are reported like any other broken promise.
-    pub included: Vec<KnownFault>,
 }
 
 /// The part of the system that a fault disturbs.

@@ -39,6 +39,8 @@ pub enum Promise {
     RunOnce,
     DrainKind,
     VersionJustified,
+    CanariesKept,
+    RetryComplete,
     ResourceKept,
     ResultKept,
     ServesOn,

@@ -71,6 +71,12 @@ pub(crate) enum Accepted<'a> {
         /// 0 unless a rollback names its version.
         version: u32,
     },
+    Retry {
+        job: &'a JobId,
+    },
+    Promote {
+        job: &'a JobId,
+    },
     Cancel {
         job: &'a JobId,
         timeout: Duration,
@@ -135,7 +141,17 @@ pub(crate) struct JobStatus {
     pub(crate) awaits: Vec<JobId>,
     pub(crate) rollout: RolloutKind,
     pub(crate) has_rollout_failed: bool,
+    pub(crate) hold: Option<Hold>,
     pub(crate) file: Arc<JobFile>,
+}
+
+/// A rolling update that leaves tasks on the previous version.
+#[derive(Clone, PartialEq)]
+pub(crate) struct Hold {
+    pub(crate) previous: u32,
+    pub(crate) awaits: Vec<JobId>,
+    pub(crate) canaries: Vec<u32>,
+    pub(crate) are_healthy: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -280,6 +296,8 @@ impl<'a> Accepted<'a> {
                 Self::Cancel { job: id, timeout: Duration::from_millis(*timeout_ms) }
             }
             LogCommand::DeleteJob { id } => Self::Delete { job: id },
+            LogCommand::RetryJob { id } => Self::Retry { job: id },
+            LogCommand::PromoteJob { id } => Self::Promote { job: id },
             LogCommand::ApplyJob { request, .. } => Self::Apply { job: &request.id },
             LogCommand::Jobs { request } | LogCommand::Catalog { request, .. } => {
                 return Self::of_request(request.body.as_ref()?, reply);
@@ -363,12 +381,19 @@ impl JobStatus {
         Some(Self {
             created: Index(job.created_index),
             state: job.state(),
-            version: progress.version,
+            // A submitted job gets the number 1 for its only version when it is first changed.
+            version: progress.version.max(1),
             parent: JobId::parse(&progress.parent),
             is_paused: progress.paused,
             awaits: job_ids(&progress.awaits),
             rollout: progress.rollout_kind(),
             has_rollout_failed: progress.rollout.as_ref().is_some_and(|it| !it.failure.is_empty()),
+            hold: state.update_hold(id).map(|hold| Hold {
+                previous: progress.change().map_or(0, |change| change.fallback),
+                awaits: job_ids(&hold.awaits),
+                canaries: hold.canaries.clone(),
+                are_healthy: hold.healthy_since_ms != 0,
+            }),
             file: Arc::new(JobFile::of(job.specification(), state.job_tail(id, progress.version))),
         })
     }
@@ -381,7 +406,7 @@ impl TaskStatus {
             state: task.state(),
             epoch: Epoch(task.epoch),
             executor: ExecutorId(task.executor),
-            version: task.version,
+            version: task.version.max(1),
             is_stopping: !task.stopping.is_empty(),
             was_lost: task.last_end() == pb::AttemptEnd::Lost,
             is_ready: state.readiness_failure(task).is_none(),

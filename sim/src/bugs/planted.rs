@@ -91,11 +91,9 @@ pub fn current_key() -> Option<&'static str> {
     current().map(Bug::key)
 }
 
-/// The arguments with which another command has the same planted bug, and includes the same faults.
+/// The arguments with which another command has the same planted bug.
 pub(crate) fn bug_arguments() -> String {
-    let faults =
-        crate::common::known_faults::included().iter().map(|fault| format!(" --include {}", fault.name()));
-    current_key().map(|bug| format!(" --bug {bug}")).into_iter().chain(faults).collect()
+    current_key().map(|bug| format!(" --bug {bug}")).unwrap_or_default()
 }
 
 /// The part of the product that a bug is in: the first word of its name.

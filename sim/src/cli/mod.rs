@@ -24,14 +24,13 @@ mod tape;
 
 use crate::{
     bugs::planted::{self, Bug},
-    common::{arguments::seconds, known_faults},
+    common::arguments::seconds,
     oracle::Rule,
     plan::{Limits, RunPlan, feature_names},
     record::outcome::RunOutcome,
     runner::{run::Level, summary::Summary},
 };
 use clap::{Args, Parser, Subcommand};
-use quorate_models::KnownFault;
 use std::process::ExitCode;
 
 /// Injects faults into a simulated Quorate cluster, and checks that its guarantees hold.
@@ -265,15 +264,11 @@ pub(crate) struct BugArgs {
     /// Plant this bug. To list the available bugs, run `cargo planted sim bugs --list`.
     #[arg(long, value_name = "BUG", value_parser = planted::named)]
     bug: Option<Bug>,
-    /// Also report this known fault of the product, which runs otherwise exclude. May be repeated.
-    #[arg(long, value_name = "FAULT", value_parser = known_faults::named)]
-    include: Vec<KnownFault>,
 }
 
 impl BugArgs {
     /// Plants the bug for the runs of this thread.
     pub(crate) fn plant(&self) {
-        known_faults::include(&self.include);
         if self.bug.is_some() {
             planted::plant(self.bug);
         }

@@ -13,7 +13,6 @@ pub(crate) mod endpoint;
 pub(crate) mod etcd_keys;
 pub(crate) mod event;
 pub(crate) mod fixtures;
-pub(crate) mod known_faults;
 pub(crate) mod panics;
 pub mod queue;
 pub mod random;

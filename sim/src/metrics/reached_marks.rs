@@ -134,6 +134,7 @@ mod tests {
             "channel",
             "replica",
             "application",
+            "enrollment",
         ];
         let mut texts = BTreeSet::new();
         for text in all() {

@@ -15,7 +15,7 @@ use quorate_core::{
     types::{Index, JobId},
 };
 use quorate_proto::{
-    v1 as pb,
+    message, v1 as pb,
     v2::{self, JobDefinition, request::Body as AskV2},
 };
 use std::{
@@ -33,7 +33,7 @@ struct Version {
 /// The state of these rules.
 #[derive(Default)]
 pub(crate) struct Definitions {
-    /// What each applied job is, from which index on; `None`: deleted.
+    /// What each job is, from which index on; `None`: deleted.
     history: BTreeMap<String, Vec<(Index, Option<Version>)>>,
     /// The entries with an apply of `quorate.v1` that had to be refused, because it would have dropped something.
     would_have_dropped: BTreeSet<Index>,
@@ -52,10 +52,35 @@ pub(crate) fn needs_identity(is_batch: bool, definition: &JobDefinition) -> bool
         || (is_batch && definition.disconnect.is_some())
 }
 
+/// Whether a definition has an option that came with job actions.
+pub(crate) fn needs_job_actions(definition: &JobDefinition) -> bool {
+    definition.expands_ports
+        || definition.update.is_some_and(|it| it.canaries > 0)
+        || definition.steps.iter().any(|step| step.container.is_some())
+}
+
+/// The part of a tail that an executor gets, if there is one.
+pub(super) fn for_executors(tail: &JobDefinition) -> Option<JobDefinition> {
+    let mut tail = tail.clone();
+    tail.steps.clear();
+    tail.expands_ports = false;
+    tail.update = tail.starts_first().then(|| message!(v2::UpdatePolicy { start_first: true }));
+    Some(tail).filter(|tail| *tail != JobDefinition::default())
+}
+
+/// The definition with which a submitted job is changed for the first time.
+fn of_submitted(specification: &pb::JobSpecification) -> JobDefinition {
+    let mut definition = JobDefinition::joined(specification.clone(), None);
+    let policy = message!(v2::UpdatePolicy { parallel: 1, healthy_for_ms: 10_000, deadline_ms: 600_000 });
+    definition.update = (definition.r#type() == v2::JobType::Service).then_some(policy);
+    definition
+}
+
 fn needs_tail(definition: &JobDefinition) -> bool {
     let placement = definition.placement.iter();
     placement.flat_map(|it| absent(&it.required).chain(absent(&it.preferred))).next().is_some()
         || needs_identity(true, definition)
+        || needs_job_actions(definition)
         || definition.update.is_some_and(|it| it.start_first)
         || definition.container.as_ref().is_some_and(|it| it.shared_memory_bytes > 0)
 }
@@ -134,6 +159,12 @@ impl Definitions {
             LogCommand::Jobs { request } if let Some(Ask::ControlJob(control)) = &request.body => {
                 check_rollback(ledger, control, &applied.reply);
             }
+            LogCommand::SubmitJob { .. }
+                if let Some(Body::Job(pb::JobStatus { job: Some(job), .. })) = &applied.reply.body =>
+            {
+                let definition = Arc::new(of_submitted(job.specification()));
+                self.note(&job.id, state.index(), Some(Version { number: 1, definition }));
+            }
             LogCommand::SetLevel { .. } if state.feature_level() < V2_LEVEL => self.level_left(ledger, state),
             _ => {}
         }
@@ -191,7 +222,7 @@ impl Definitions {
             is_same == (change.effect() == pb::JobEffect::Unspecified),
             || format!("entry {index} is answered {change:?}; the job was just so before: {is_same}"),
         );
-        self.note(id, index, Some(Version { number: change.version, definition }));
+        self.note(id, index, Some(Version { number: change.version.max(1), definition }));
     }
 
     /// Follows a job that an entry has touched, which may be deleted or have gone back to an earlier version.
@@ -204,7 +235,7 @@ impl Definitions {
             check_rest(ledger, state, id, job);
         }
 
-        let number = job.progress().version;
+        let number = job.progress().version.max(1);
         if number == current.number {
             return;
         }
@@ -298,7 +329,7 @@ impl Definitions {
     fn version_read(&self, ledger: &mut Ledger, asked: &v2::GetVersionRequest, answer: &Answer) {
         let Some(tail) = &answer.tail else { return };
         let versions = self.history.get(&asked.id).into_iter().flatten().filter_map(|(_, it)| it.as_ref());
-        let mut applied = versions.filter(|it| it.number == asked.version).map(|it| &it.definition);
+        let mut applied = versions.filter(|it| it.number == asked.version.max(1)).map(|it| &it.definition);
 
         let holds = tail
             .version
@@ -310,7 +341,8 @@ impl Definitions {
 
     fn read(&self, ledger: &mut Ledger, status: &pb::JobStatus, answer: &Answer) {
         let index = Index(answer.reply.index);
-        let Some(applied) = status.job.as_ref().and_then(|job| self.at(&job.id, index)) else { return };
+        let job = status.job.as_ref().filter(|job| job.progress.is_some());
+        let Some(applied) = job.and_then(|job| self.at(&job.id, index)) else { return };
         let Some(tail) = &answer.tail else { return };
 
         let read = v2::Job::new(status.clone(), tail);

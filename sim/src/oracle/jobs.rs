@@ -56,6 +56,8 @@ pub struct Jobs {
     overdue: BTreeSet<TaskKey>,
     /// The deadline of each cancellation in progress.
     cancels: BTreeMap<JobId, u64>,
+    /// The entry that has last retried each job.
+    retried: BTreeMap<JobId, Index>,
     /// Unused, and kept because earlier releases have it.
     pub ends_at: Option<Index>,
 }
@@ -192,6 +194,10 @@ impl Jobs {
         );
         self.claims.extend(claims);
 
+        if let (LogCommand::RetryJob { id }, true) = (&proposal.command, took_effect) {
+            self.reopen(state, index, id);
+        }
+
         // Tasks before jobs, because a job that has ended must not have unfinished tasks.
         for key in &applied.touched {
             match key {
@@ -212,6 +218,22 @@ impl Jobs {
 
     /// Does nothing, and is kept because earlier releases have it. The jobs model checks the deadlines of cancellations.
     pub const fn term_begins(&mut self, _: Term) {}
+
+    /// A retry takes a job, its steps and their tasks back to their first states, unless they have finished.
+    fn reopen(&mut self, state: &State, index: Index, id: &JobId) {
+        for (own, _) in state.jobs().filter(|(own, job)| *own == id || job.progress().parent == id.as_str()) {
+            if !matches!(self.job_now(own.as_str()), Some(JobState::Failed | JobState::Canceled)) {
+                continue;
+            }
+            self.retried.insert(own.clone(), index);
+            self.history.entry(own.to_string()).or_default().push((index, Some(JobState::Created)));
+
+            for (key, _) in state.tasks(own) {
+                let task = self.tasks.get_mut(key).filter(|task| task.state() != TaskState::Finished);
+                task.into_iter().for_each(|task| task.set_state(TaskState::Pending));
+            }
+        }
+    }
 
     /// Checks the effect of an accepted command.
     fn accepted(&mut self, ledger: &mut Ledger, state: &State, index: Index, command: &LogCommand) {
@@ -374,7 +396,8 @@ impl Jobs {
                 ledger.reach(Situation::ParentEndsWithForcedChild);
             }
             let created = state.job(id).map_or(0, |job| job.created_index);
-            return self.claims.push(Claim::Quiet(index, id.clone(), Index(created)));
+            let begun = Index(created).max(self.retried.get(id).copied().unwrap_or(Index(0)));
+            return self.claims.push(Claim::Quiet(index, id.clone(), begun));
         }
         ledger.check(Invariant::CancelWaits, state.time().0 >= due, || {
             format!(
@@ -407,6 +430,7 @@ impl Jobs {
                 LogCommand::SubmitJob { .. }
                     | LogCommand::Jobs { .. }
                     | LogCommand::ApplyJob { .. }
+                    | LogCommand::RunJob { .. }
                     | LogCommand::StartRuns { .. }
             );
             ledger.check(Invariant::OneCreate, asked, || {

@@ -4,7 +4,7 @@
 use super::{
     Invariant, Ledger,
     agent_rules::attempt_id,
-    definitions::absent,
+    definitions::{absent, for_executors},
     reading::{Item, job_ended},
 };
 use bytes::Bytes;
@@ -16,11 +16,13 @@ use quorate_core::{
     state::{ApplyOutcome, RecordId, State},
     types::{AttemptId, Epoch, ExecutorId, Index, JobId},
 };
-use quorate_proto::{v1 as pb, v2};
+use quorate_proto::{message, v1 as pb, v2};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
+
+const RUN_TIME: &str = "QUORATE_RUN_TIME";
 
 /// What the attempts of one version of a job run.
 #[derive(Clone, Debug)]
@@ -31,6 +33,8 @@ struct Template {
     after_steps: Vec<String>,
     /// The run of a schedule to which the job belongs, if no other run may go on beside it.
     lone_run: Option<String>,
+    /// The logical time that a user has given the run, in Unix seconds.
+    time: Option<u64>,
 }
 
 /// What the machine of an executor really is.
@@ -43,7 +47,7 @@ pub(crate) struct Machine<'a> {
 /// The state of these rules.
 #[derive(Default)]
 pub struct Launches {
-    /// By the entry that has created the job, its id, and the version.
+    /// By the entry that has created the job, its id, and the version. That of a submitted job counts as 1.
     templates: BTreeMap<(u64, String, u32), Arc<Template>>,
     placed: BTreeMap<AttemptId, Arc<Template>>,
     /// The attempts that this cluster has placed since it last reached the feature level that reserves ports.
@@ -65,8 +69,9 @@ fn noticed(it: &pb::JobSpecification) -> impl PartialEq + core::fmt::Debug {
         options.engine.is_none().then_some((&it.argv, it.slots_per_task, &options.placement().resources));
     let secrets =
         Vec::from_iter(options.secrets.iter().map(|it| (&it.variable, &it.path, &it.key, &it.file)));
-    // The cluster adds variables for the ports, which have rules of their own.
-    let environment = Vec::from_iter(it.environment.iter().filter(|it| !it.name.starts_with("PORT")));
+    // The cluster adds variables for the ports and the run's time, which have rules of their own.
+    let is_own = |it: &&pb::Pair| !it.name.starts_with("PORT") && it.name != RUN_TIME;
+    let environment = Vec::from_iter(it.environment.iter().filter(is_own));
     let pb::JobExtension { stop_delay_ms, mut container, .. } = options.extension();
     // So has the digest that it adds to an image.
     if let Some(pb::Container { image, .. }) = &mut container {
@@ -75,7 +80,7 @@ fn noticed(it: &pb::JobSpecification) -> impl PartialEq + core::fmt::Debug {
     (
         command,
         container,
-        (environment, options.inherit_environment, &it.working_directory),
+        (environment, options.inherit_environment || it.options.is_none(), &it.working_directory),
         stop_delay_ms,
         it.stop_timeout_ms,
         options.own_files(),
@@ -130,12 +135,12 @@ fn without_additions(given: &v2::JobDefinition, sent: Option<&v2::JobDefinition>
 
 impl Template {
     const fn of(specification: pb::JobSpecification, tail: Option<v2::JobDefinition>) -> Self {
-        Self { specification, tail, after_steps: Vec::new(), lone_run: None }
+        Self { specification, tail, after_steps: Vec::new(), lone_run: None, time: None }
     }
 
     /// Checks that an attempt of this template may run on a machine.
     fn check_machine(&self, ledger: &mut Ledger, attempt: &AttemptId, machine: Machine<'_>) {
-        let Some(tail) = &self.tail else { return };
+        let Some(tail) = self.tail.as_ref().and_then(for_executors) else { return };
         ledger.check(Invariant::TailKnown, machine.reads_tails, || {
             format!("{attempt} has {tail:?}, and goes to an executor that reads no tails")
         });
@@ -150,7 +155,23 @@ impl Template {
 
     /// Checks the specification that an attempt of this template is given.
     fn check_specification(&self, ledger: &mut Ledger, attempt: &AttemptId, given: &pb::JobSpecification) {
-        let expected = with_checked_port(self.specification.clone(), given);
+        let mut expected = with_checked_port(self.specification.clone(), given);
+        if self.tail.as_ref().is_some_and(|tail| tail.expands_ports) {
+            let numbered = given.options().own_port(attempt.task.number);
+            let port = told_port(given, "").or(numbered).unwrap_or(0).to_string();
+            expected.environment.iter_mut().for_each(|it| it.value = it.value.replace("${port}", &port));
+        }
+
+        // Simulated users choose times in the first minute of 1970.
+        let time = given.environment.iter().find(|it| it.name == RUN_TIME).map(|it| it.value.clone());
+        let has_time = match self.time {
+            Some(second) => time == Some(format!("1970-01-01T00:00:{second:02}Z")),
+            None => time.is_some() == (given.r#type() == pb::JobType::Batch && given.options.is_some()),
+        };
+        ledger.check(Invariant::RunsAsSent, has_time, || {
+            format!("{attempt} is given the time {time:?}; its user has asked for {:?}", self.time)
+        });
+
         let sent = noticed(&expected);
         ledger.check(Invariant::RunsAsSent, noticed(given) == sent, || {
             format!("{attempt} is given {:?} in place of {sent:?}", noticed(given))
@@ -170,11 +191,24 @@ impl Template {
             derived.after_steps = step.after.iter().map(|name| format!("{parent}.{name}")).collect();
             derived.specification.argv = step.argv.clone();
 
+            let own = self.tail.iter().flat_map(|tail| &tail.steps).find(|it| it.name == step.name);
+            let container = own.and_then(|it| it.container.clone());
+
             // A step has its job's amount of each resource that it does not name.
             let resources = &mut options.placement.get_or_insert_default().resources;
             let amounts = resources.iter().chain(&step.resources).map(|it| (it.name.clone(), it.amount));
             let amounts = BTreeMap::from_iter(amounts);
             *resources = amounts.into_iter().map(|(name, amount)| pb::Amount { name, amount }).collect();
+
+            if let Some(v2::Container { image, entrypoint, pull, shared_memory_bytes, .. }) = container {
+                let mut extension = options.extension();
+                let ports = extension.container.map(|it| it.ports).unwrap_or_default();
+                extension.container = Some(pb::Container { image, entrypoint, pull, ports });
+                options.set_extension(&extension);
+
+                let rest = message!(v2::Container { shared_memory_bytes: shared_memory_bytes });
+                derived.tail.get_or_insert_default().container = (shared_memory_bytes > 0).then_some(rest);
+            }
         } else if options.engine.is_some() {
             // The health check and the stop delay are about the port at which a JobMaster serves.
             options.health = None;
@@ -210,15 +244,18 @@ impl Launches {
                     self.sent(ledger, state, (&change.id, change.version), (sent, None));
                 }
                 Some(Ask::ControlJob(it)) if it.action() == pb::JobAction::Run => {
-                    self.run(state, &it.id, &change.id, &[]);
+                    self.run(state, &it.id, &change.id, (&[], None));
                 }
-                Some(Ask::RunJob(it)) => self.run(state, &it.id, &change.id, &it.parameters),
+                Some(Ask::RunJob(it)) => self.run(state, &it.id, &change.id, (&it.parameters, None)),
                 _ => {}
             },
             (LogCommand::ApplyJob { request, tail }, Some(Body::JobChange(change)))
                 if let Some(sent) = &request.specification =>
             {
                 self.sent(ledger, state, (&change.id, change.version), (sent, tail.as_deref()));
+            }
+            (LogCommand::RunJob { request }, Some(Body::JobChange(change))) => {
+                self.run(state, &request.id, &change.id, (&request.parameters, request.time));
             }
             (LogCommand::SetLevel { .. }, _) if state.feature_level() < EXTENDED_LEVEL => self.forget_ports(),
             _ => {}
@@ -256,7 +293,7 @@ impl Launches {
         (sent, tail): (&pb::JobSpecification, Option<&v2::JobDefinition>),
     ) {
         let Some(job) = job(state, id) else { return };
-        let key = (job.created_index, id.to_owned(), version);
+        let key = (job.created_index, id.to_owned(), version.max(1));
 
         let known = self.templates.insert(key, Arc::new(Template::of(sent.clone(), tail.cloned())));
         let is_same = known.as_ref().is_none_or(|known| noticed(&known.specification) == noticed(sent));
@@ -264,14 +301,16 @@ impl Launches {
             format!("version {version} of job {id} is {known:?}, and {sent:?} too")
         });
 
-        let has_same_tail = known.as_ref().is_none_or(|known| known.tail.as_ref() == tail);
+        let has_same_tail = known
+            .as_ref()
+            .is_none_or(|known| known.tail.as_ref().and_then(for_executors) == tail.and_then(for_executors));
         ledger.check(Invariant::TailExact, has_same_tail, || {
             format!("version {version} of job {id} is {known:?}, and has the tail {tail:?} too")
         });
     }
 
     /// A user has started the job `run` from the job `of`.
-    fn run(&mut self, state: &State, of: &str, run: &str, parameters: &[pb::Pair]) {
+    fn run(&mut self, state: &State, of: &str, run: &str, (parameters, time): (&[pb::Pair], Option<u64>)) {
         let Some((of, run)) = job(state, of).zip(job(state, run)) else { return };
         let Some(template) = self.template(state, of, of.progress().version) else { return };
 
@@ -280,13 +319,14 @@ impl Launches {
             Some(_) => template.derive(&of.id, &run.id),
             None => Template::clone(&template),
         };
+        derived.time = time.or(derived.time);
         for variable in &mut derived.specification.environment {
             parameters
                 .iter()
                 .filter(|it| it.name == variable.name)
                 .for_each(|it| variable.value.clone_from(&it.value));
         }
-        self.templates.insert((run.created_index, run.id.clone(), run.progress().version), Arc::new(derived));
+        self.templates.insert((run.created_index, run.id.clone(), 1), Arc::new(derived));
     }
 
     /// No attempt so far is promised its ports.
@@ -301,7 +341,7 @@ impl Launches {
     }
 
     fn template(&mut self, state: &State, of: &pb::Job, version: u32) -> Option<Arc<Template>> {
-        let key = (of.created_index, of.id.clone(), version);
+        let key = (of.created_index, of.id.clone(), version.max(1));
         if let Some(known) = self.templates.get(&key) {
             return Some(Arc::clone(known));
         }
@@ -346,8 +386,15 @@ impl Launches {
         });
 
         if let Some(run) = template.lone_run.as_ref().and_then(|run| job(state, run)) {
+            // A later version of the schedule may have allowed a retry beside this run.
+            let has_versions =
+                job(state, &run.progress().parent).is_some_and(|it| it.progress().previous != 0);
+            let is_excused =
+                |it: &pb::Job| has_versions && it.events.iter().any(|event| event.text == "retried");
             let is_earlier = |it: &&pb::Job| {
-                it.progress().parent == run.progress().parent && it.created_index < run.created_index
+                it.progress().parent == run.progress().parent
+                    && it.created_index < run.created_index
+                    && !is_excused(it)
             };
             let other = state.jobs().map(|(_, job)| job).filter(is_earlier).find(|it| !job_ended(it.state()));
             ledger.check(Invariant::RunOnce, other.is_none(), || {
@@ -371,7 +418,7 @@ impl Launches {
 
         template.check_machine(ledger, attempt, machine);
         let given = tail.map(|tail| without_additions(tail, template.tail.as_ref()));
-        ledger.check(Invariant::TailExact, given == template.tail, || {
+        ledger.check(Invariant::TailExact, given == template.tail.as_ref().and_then(for_executors), || {
             format!("{attempt} is started with the tail {tail:?} in place of {:?}", template.tail)
         });
     }

@@ -3,7 +3,7 @@
 
 use super::{Invariant, Ledger, Reference};
 use crate::{
-    common::{known_faults, time::MILLISECOND},
+    common::time::MILLISECOND,
     plan::{
         Action, ActionKind, FaultKind,
         MemberAction::{Avoid, Neither, Prefer},
@@ -58,6 +58,7 @@ record_as_invariants! {
     OutcomeJustified OutcomePrompt TimeLimited RollbackJustified RolloutPrompt AfterKept ResourceKept
     ResultKept ServesOn VolumeKept VolumePrompt ReadinessTrue
     CancelWaits CancelForced DeleteTerminal PlaceKept Published RunOnce DrainKind VersionJustified
+    CanariesKept RetryComplete
     SealJustified SegmentFull SegmentClosed ReplicaKept ReplicaPlaced ChannelKept ChannelOwned
     RequestAnswered RequestEffective RejectionJustified SummaryTrue ExplanationTrue AdmissionTrue RotationInStep
 }
@@ -136,7 +137,6 @@ fn settings(plan: &Plan, executors: Executors) -> Settings {
     settings.kept_jobs = several_pieces(JOBS_KEPT);
     settings.hears_participants = executors.sees_requests;
     settings.keeps_survivors = executors.keeps_survivors;
-    settings.included = known_faults::included().to_vec();
     settings
 }
 

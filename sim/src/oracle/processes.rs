@@ -208,11 +208,11 @@ impl ProcessRules {
                     format!("entry {index} says that {attempt} was refused for good, which no executor did")
                 });
             }
-            Claim::Quiet(index, job, created) => {
+            Claim::Quiet(index, job, begun) => {
                 let mut own = self.runs.values().filter(|runs| runs.attempt.epoch > self.orphans);
                 let left = own.find(|runs| {
                     runs.attempt.task.job == *job
-                        && runs.created == *created
+                        && (begun.0..=index.0).contains(&runs.attempt.epoch.0)
                         && !self.frozen.contains(&runs.machine)
                 });
                 ledger.check(Invariant::CancelWaits, left.is_none(), || {

@@ -102,6 +102,7 @@ pub enum Claim {
     Ended(Index, AttemptId, AttemptEnd, i32),
     /// An executor refused an attempt for good.
     Refused(Index, AttemptId),
-    /// No process of a job runs any more. The last index is the entry that created the job, which distinguishes jobs with the same id.
+    /// No process of a job runs any more. The last index is the entry that created or last retried the job: earlier
+    /// attempts were given up before.
     Quiet(Index, JobId, Index),
 }

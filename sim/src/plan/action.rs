@@ -171,6 +171,10 @@ pub(crate) enum JobEdit {
     Stateful(JobStep),
     /// List volumes, and delete one of them.
     DeleteVolume,
+    /// List all jobs, and apply the job of this step with canaries, a dependency or other options of releases.
+    Release(JobStep),
+    /// List all jobs, and promote, retry, run or control one of them.
+    Act,
 }
 
 /// The kinds of rare requests.

@@ -10,7 +10,7 @@ use crate::{
     workloads::{
         jobs::{self, one_in, pick},
         migration::operator,
-        rare_requests, stateful_jobs, variations, website,
+        rare_requests, releases, stateful_jobs, variations, website,
     },
 };
 use pb::{client_reply::Body, client_request::Body as Ask};
@@ -102,6 +102,20 @@ impl ActionRequest {
             }
             (&ActionKind::EditJob { edit: JobEdit::Vary, luck, .. }, Body::ListJobs(list)) => {
                 return self.about_one_of(list, luck);
+            }
+            (&ActionKind::EditJob { edit: JobEdit::Act, luck, .. }, Body::ListJobs(list)) => {
+                releases::act(&mut Rng::new(luck.into(), 8), &list.jobs, &tail)?
+            }
+            (&ActionKind::EditJob { edit: JobEdit::Release(step), luck, .. }, Body::ListJobs(list)) => {
+                let Ask::ApplyJob(request) = jobs::request(step, luck) else { return None };
+                let mut definition = v2::JobDefinition::joined(request.specification?, None);
+                releases::add_options(
+                    &mut Rng::new(luck.into(), 9),
+                    &request.id,
+                    &mut definition,
+                    &list.jobs,
+                );
+                apply(request.id, definition)
             }
             (&ActionKind::DatabaseTask { luck, .. }, _) => Request::V1(operator::database_task(luck)),
             (&ActionKind::Skip { luck, .. }, Body::ListSources(list)) => {
@@ -213,7 +227,9 @@ fn begin_edit(edit: JobEdit, luck: u32) -> Request {
             pb::GetJobRequest { id, stale: one_in(draws, 5), ..Default::default() }.into()
         }
         JobEdit::Remove => pb::CancelJobRequest { request_id: None, id, timeout_ms: 10 }.into(),
-        JobEdit::List | JobEdit::Vary => pb::ListJobsRequest::default().into(),
+        JobEdit::List | JobEdit::Vary | JobEdit::Release(_) | JobEdit::Act => {
+            pb::ListJobsRequest::default().into()
+        }
         JobEdit::Invent(step) => match jobs::request(step, luck) {
             Ask::ApplyJob(pb::ApplyJobRequest { id, specification: Some(job), .. }) => {
                 return apply(
@@ -267,7 +283,12 @@ fn edited(
             let id = if is_batch || one_in(draws, 8) { format!("copy-{}", draws.range(0, 5)) } else { id };
             return variations::apply_varied(draws, &id, &definition, listed).map(Request::V2);
         }
-        JobEdit::List | JobEdit::Invent(_) | JobEdit::Stateful(_) | JobEdit::DeleteVolume => return None,
+        JobEdit::List
+        | JobEdit::Invent(_)
+        | JobEdit::Stateful(_)
+        | JobEdit::DeleteVolume
+        | JobEdit::Release(_)
+        | JobEdit::Act => return None,
     }
     Some(apply(id, definition))
 }

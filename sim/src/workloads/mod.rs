@@ -29,6 +29,7 @@ pub mod invalid_requests;
 pub(crate) mod jobs;
 pub(crate) mod migration;
 pub(crate) mod rare_requests;
+mod releases;
 pub mod requests;
 pub mod segments;
 pub(crate) mod stateful_jobs;

@@ -12,7 +12,7 @@ use crate::{
     metrics::marks::SimMark,
     oracle::{
         Invariant, answers,
-        definitions::{needs_identity, needs_v2},
+        definitions::{needs_identity, needs_job_actions, needs_v2},
         reading::{brief, refusal, request_id},
     },
     plan::{MessageKind, Settings},
@@ -24,7 +24,9 @@ use crate::{
 };
 use bytes::Bytes;
 use quorate_core::{
-    level::{APPLICATION_LEVEL, ENROLLMENT_LEVEL, IDENTITY_LEVEL, RECONCILER_LEVEL, V2_LEVEL},
+    level::{
+        APPLICATION_LEVEL, ENROLLMENT_LEVEL, IDENTITY_LEVEL, JOB_ACTIONS_LEVEL, RECONCILER_LEVEL, V2_LEVEL,
+    },
     types::{Index, Time},
 };
 use quorate_models::Observation;
@@ -361,6 +363,7 @@ impl World {
         let lacks_level = || {
             let needs_v2 = client.v2_request.as_ref().is_some_and(needs_v2_request);
             let needed = match &client.v2_request {
+                Some(request) if is_job_action(request) => JOB_ACTIONS_LEVEL,
                 Some(request) if needs_identity_request(request) => IDENTITY_LEVEL,
                 Some(request) if needs_reconciler(request) => RECONCILER_LEVEL,
                 Some(request) if is_for_application(request) => APPLICATION_LEVEL,
@@ -417,6 +420,17 @@ const fn is_for_application(request: &v2::Request) -> bool {
         request.body,
         Some(AskV2::CallApplication(_) | AskV2::QueryApplication(_) | AskV2::ApplicationStatus(_))
     )
+}
+
+/// Whether a request is a job action, or has an option that came with those.
+fn is_job_action(request: &v2::Request) -> bool {
+    match &request.body {
+        Some(
+            AskV2::ApplyJob(v2::ApplyJobRequest { definition: Some(job), .. })
+            | AskV2::PlanJob(v2::PlanJobRequest { definition: Some(job), .. }),
+        ) => needs_job_actions(job),
+        body => matches!(body, Some(AskV2::RetryJob(_) | AskV2::PromoteJob(_) | AskV2::RunJob(_))),
+    }
 }
 
 /// Whether a request is about something that only executors with a durable identity have.

@@ -112,6 +112,28 @@ def test_a_step_cannot_be_deleted_while_its_job_runs(tab: Tab, cluster: Backend)
     expect(delete).to_be_visible()
 
 
+def test_canaries_are_promoted_and_a_failed_job_is_retried(tab: Tab, cluster: Backend) -> None:
+    cluster.start_executor("one", "zone=a")
+    service = ('type = "service"', "tasks = 2", 'update = { canaries = 1, healthy_for = "50ms" }')
+    tab.go("jobs")
+    apply(cluster, "web", 'command = "sleep 600"', *service)
+    quorate(cluster, "job scale web 2 --watch")
+    apply(cluster, "web", 'command = "sleep 601"', *service)
+
+    tab.go("jobs/web")
+    tab.shows("Canaries")
+    tab.act(tab.main, "Promote", "/v2/job-actions/promote")
+    expect(tab.rows("Events", "version 2 is rolled out")).to_be_visible()
+
+    fixed = cluster.place / "fixed"
+    apply(cluster, "import", f'command = "test -e {fixed}"', "retry.max_failures = 1")
+    tab.go("jobs/import")
+    expect(tab.rows("Tasks").get_by_text("failed", exact=True)).to_be_visible()
+    fixed.touch()
+    tab.act(tab.main, "Retry", "/v2/job-actions/retry")
+    expect(tab.rows("Tasks").get_by_text("finished", exact=True)).to_be_visible()
+
+
 def test_a_job_shows_its_image_its_conditions_and_that_it_has_no_tasks(tab: Tab, cluster: Backend) -> None:
     image = "registry.example/team/web:1.4"
     required = json.dumps(["!spot", f"note != '{MARKUP}'"])

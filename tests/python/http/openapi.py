@@ -42,6 +42,7 @@ NEVER_DONE = {
     "jobs/logs": "it needs an agent; an example of docs/reference/http.md calls it",
     "job-control/read-output": "it needs an agent; the stage jobs reads output",
     "/v2/volumes/delete": "it needs an agent; the stage jobs deletes volumes",
+    "/v2/job-actions/promote": "it needs an agent; the stage jobs promotes canaries",
     "/v2/application/call": "it needs an application; the stage jobs calls one",
     "/v2/application/query": "it needs an application; the stage jobs queries one",
     "/v2/sources/skip": "it needs a worker that has paused; the stage sources skips",
@@ -160,13 +161,16 @@ def jobs(api: Api) -> None:
     api.call("job-control/describe", id="web")
     nightly = {"type": "JOB_TYPE_BATCH", "argv": ["true"], "options": {"schedule": {"cron": "@daily"}}}
     api.call("job-operations/apply", id="nightly", specification=nightly, extension={"ports": [{"name": "http"}]})
-    api.call("job-operations/run", id="nightly")
+    api.call("jobs/cancel", id=api.call("job-operations/run", id="nightly")["id"])
     api.call("job-operations/list-endpoints")
     api.call("job-operations/list-policies")
     definition = api.call("/v2/jobs/get", id="nightly")["definition"]
     for method in ("plan", "apply"):
         api.call(f"/v2/jobs/{method}", id="nightly", definition=definition)
     api.call("/v2/jobs/list")
+    run = api.call("/v2/job-actions/run", id="nightly", time="1769826600")["id"]
+    api.call("jobs/cancel", id=run)
+    api.call("/v2/job-actions/retry", id=run)
     api.call("/v2/jobs/get-version", id="nightly", version=1)
     api.call("/v2/fleet/list")
     api.call("/v2/volumes/list")

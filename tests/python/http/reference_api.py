@@ -16,7 +16,7 @@ PROTOS = ROOT / "proto/proto"
 # The services by area, in the order of the page. Every service is either here or in INTERNAL.
 AREAS = {
     "Keys and coordination": "v1.KeyValueStore v1.Sessions v1.Timestamps v1.Configuration v2.Application",
-    "Jobs and executors": """v2.Jobs v1.Jobs v1.JobControl v1.JobOperations v2.Fleet v1.Fleet v2.Volumes
+    "Jobs and executors": """v2.Jobs v2.JobActions v1.Jobs v1.JobControl v1.JobOperations v2.Fleet v1.Fleet v2.Volumes
         v1.BrokerService""",
     "Cluster administration": """v1.Cluster v1.Overview v2.Overview v2.Doctor v2.Backups v2.Simulations v1.Users
         v2.Logins v2.Enrollment""",

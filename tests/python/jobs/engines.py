@@ -19,6 +19,7 @@ from members import run, wait_until
 # Relative, so that runc makes the groups of containers at the test's own.
 CGROUP = "quorate-test"
 MANIFEST = "application/vnd.docker.distribution.manifest.v2+json"
+INDEX = "application/vnd.docker.distribution.manifest.list.v2+json"
 
 # What the executor finds as the engine. It notes each call, and waits while there is a file `hold-VERB` or `hold-all`.
 WRAPPER = """#!/bin/sh
@@ -97,6 +98,19 @@ class Registry(http.server.ThreadingHTTPServer):
         self.contents |= {tag: content, digest(content): content}
         return f"{self.address}/box:{tag}"
 
+    def publish_for_all(self, tag, revision):
+        """Makes a multi-architecture image, and returns its index's digest. Only the index depends on `revision`."""
+        own = {"x86_64": "amd64", "aarch64": "arm64"}[platform.machine()]
+        self.publish(tag, Labels={"for": "all"})
+        members = [
+            self.blob("distribution.manifest.v2+json", content) | {"platform": {"architecture": name, "os": "linux"}}
+            for name, content in ((own, self.contents[tag]), ("riscv64", f'{{"revision": {revision}}}'.encode()))
+        ]
+
+        content = json.dumps({"schemaVersion": 2, "mediaType": INDEX, "manifests": members}).encode()
+        self.contents |= {tag: content, digest(content): content}
+        return digest(content)
+
 
 class RegistryHandler(http.server.BaseHTTPRequestHandler):
     def handle(self):
@@ -114,7 +128,8 @@ class RegistryHandler(http.server.BaseHTTPRequestHandler):
         unknown = b'{"errors": [{"code": "MANIFEST_UNKNOWN", "message": "manifest unknown"}]}'
         content = self.server.contents.get(name, unknown)
         self.send_response(404 if content is unknown else 200)
-        self.send_header("Content-Type", "application/json" if content is unknown else MANIFEST)
+        kind = INDEX if INDEX.encode() in content[:200] else MANIFEST
+        self.send_header("Content-Type", "application/json" if content is unknown else kind)
         self.send_header("Content-Length", str(len(content)))
         self.end_headers()
         self.wfile.write(content)

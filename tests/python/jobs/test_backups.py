@@ -91,12 +91,26 @@ def test_encrypted_backups_go_to_a_bucket_in_parts_and_can_be_restored(cluster):
     # More than one part of an upload.
     values = [os.urandom(500_000).hex() for _ in range(18)]
     for number, value in enumerate(values):
-        cluster(f"kv put large-{number}", stdin=value)
+        cluster(f"kv put large-{number} -", stdin=value)
     cluster.restart_master(f"to = 'http://{store}/bucket/large'\nrecipients = '{PUBLIC}'")
     (large,) = wait_until("a large backup", lambda: backups(bucket / "large"), seconds=120)
 
-    signed = ("--aws-sigv4", "aws:amz:us-east-1:s3", "-u", "tester:password", "-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD")
-    run("curl", "--fail", *signed, "--output", "saved", f"http://{store}/bucket/large/{large.name}")
+    signed = (
+        "--aws-sigv4",
+        "aws:amz:us-east-1:s3",
+        "-u",
+        "tester:password",
+        "-H",
+        "x-amz-content-sha256: UNSIGNED-PAYLOAD",
+    )
+    run(
+        TOOLS / "http-clients/bin/curl",
+        "--fail",
+        *signed,
+        "--output",
+        "saved",
+        f"http://{store}/bucket/large/{large.name}",
+    )
     assert pathlib.Path("saved").stat().st_size > 16 << 20
 
     cluster.stop("one")

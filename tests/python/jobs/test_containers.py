@@ -121,6 +121,34 @@ def test_command_and_entrypoint_replace_those_of_the_image(fleet, engine):
         assert fleet(f"job logs j{number}").strip() == said
 
 
+def test_each_step_runs_in_its_own_image_or_in_none(fleet, engine):
+    own = engine.registry.publish("step", Env=["PATH=/bin", "FROM=step"], Entrypoint=["env", "THROUGH=entry"])
+    command = "echo $FROM $THROUGH $(id -u)"
+    steps = [
+        {"name": "own", "image": own, "command": ["sh", "-c", command]},
+        {"name": "direct", "image": own, "entrypoint": [], "pull": "always", "command": ["sh", "-c", command]},
+        {"name": "large", "image": own, "shared_memory": "128MiB", "command": "df -m /dev/shm | grep -ow 128 | uniq"},
+        {"name": "other", "command": command},
+    ]
+    expected = {"own": "step entry 1234", "direct": "step 1234", "large": "128"}
+
+    for name, job, other in (("inside", {"image": engine.image}, "1234"), ("outside", {}, "0")):
+        fleet.apply(id=name, steps=steps, **job)
+        said = {step["name"]: fleet(f"job logs {name}.{step['name']}").strip() for step in steps}
+        assert said == expected | {"other": other}
+
+
+def test_a_version_is_pinned_to_the_index_of_a_multi_architecture_image(fleet, engine):
+    image = f"{engine.registry.address}/box:all"
+    service = {"type": "service", "image": image, "pull": "always", "command": SLEEPER, "stop_timeout": "1ms"}
+
+    # The second time, the tag has moved to another index with the same image for this machine.
+    for revision in (1, 2):
+        index = engine.registry.publish_for_all("all", revision)
+        fleet.apply(id=f"all-{revision}", update={"healthy_for": "50ms"}, **service)
+        has(fleet.until(f"job events all-{revision}", "sha256:"), index)
+
+
 def test_the_last_output_is_kept(fleet, engine):
     fleet.apply(id="much", image=engine.image, command=["seq", "100000"])
     assert fleet("job logs much").split() == [str(number) for number in range(1, 100_001)]

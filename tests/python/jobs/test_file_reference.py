@@ -32,8 +32,10 @@ CONTEXTS: dict[str, Job] = {
     r"publish": SERVICE | {"publish": [{"key": "a/{task}"}]},
     r"readiness": SERVICE | {"readiness": {}},
     r"abandon_volumes_after": SERVICE | {"volumes": ["data"]},
+    r"update\.promote_after": SERVICE | {"update": {"canaries": 1}},
     r"health|update|disconnect|stop_delay": SERVICE | {"health": {}},
     r"schedule": BATCH | {"schedule": {"cron": "@hourly"}},
+    r"steps\[]\.(entrypoint|pull|shared_memory)": {"steps": [{"name": "a", "image": "web", "command": ["true"]}]},
     r"steps": {"steps": [BATCH | {"name": "a"}, BATCH | {"name": "export"}]},
     r"": BATCH,
 }

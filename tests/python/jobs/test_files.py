@@ -15,6 +15,7 @@ def test_the_tour_prints_what_its_page_shows() -> None:
     printed = tour((ROOT / "docs/getting-started/jobs.md").read_text())
     has(printed, "rolling to version 1", " 02:30:00 CE", "job nightly is deleted")
     assert "hunter2" not in printed
+    assert "collected collected" not in printed
 
     # Each status that the proxy has answered with, through the changes, the restart and the drain.
     ((count, status),) = re.findall(r"^ +(\d+) status (\d+)$", printed, re.MULTILINE)

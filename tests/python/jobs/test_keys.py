@@ -62,7 +62,7 @@ def test_each_key_has_a_test() -> None:
 
     # test_tasks.py and test_services.py have secrets and the inherited environment, test_engine.py the config of
     # a job type, test_containers.py the keys of an image, and test_staying_up.py what keeps a service up.
-    # test_failover.py has readiness and interruptions, and test_volumes.py has volumes.
+    # test_failover.py has readiness and interruptions, test_volumes.py has volumes, and test_canaries.py has canaries.
     elsewhere = {
         "image",
         "entrypoint",
@@ -74,6 +74,9 @@ def test_each_key_has_a_test() -> None:
         "volumes",
         "abandon_volumes_after",
         "update.order",
+        "update.canaries",
+        "update.promote_after",
+        *(f"steps.{key}" for key in ("image", "entrypoint", "pull", "shared_memory")),
         "inherit_environment",
         "config",
         "config_base64",

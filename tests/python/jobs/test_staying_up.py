@@ -236,3 +236,16 @@ def test_what_a_task_uses_is_shown_and_is_not_in_the_log():
         used = fleet.json("executor show a")["used"]
         wait_until("the next measurement", lambda: fleet.json("executor show a")["used"] != used)
         assert fleet.masters[0].metric("etcd_server_proposals_applied_total") == entries > 0
+
+
+def test_memory_that_forked_processes_share_counts_once():
+    work = (
+        "import os, time; data = b'x' * (40 << 20); os.fork(); os.fork(); print('forked', flush=True); time.sleep(600)"
+    )
+    with started() as fleet:
+        fleet.agent("a", "--cgroup", "off")
+        fleet.apply(id="forks", command=[sys.executable, "-c", work], resources={"memory": "64MiB"}, **QUICK)
+        wait_until("four processes", lambda: fleet("job logs forks").count("forked") == 4)
+
+        (task,) = wait_until("a measurement", lambda: fleet.json("job show forks").get("usage"))
+        assert 40 << 20 < task["used"]["memory_bytes"] < 80 << 20, task

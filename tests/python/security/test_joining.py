@@ -212,5 +212,17 @@ def test_damaged_default_credentials_and_unknown_findings_are_reported(cluster):
     own = pathlib.Path("config/quorate/admin").absolute()
     shutil.copytree("one/admin", own)
     (own / "cert.pem").unlink()
-    done = run("env", "-u", "QUORATE_CREDENTIALS", f"XDG_CONFIG_HOME={own.parents[1]}", PROGRAM, "status", "--endpoints", "127.0.0.1:1", "--timeout", "1s", check=False)
+    done = run(
+        "env",
+        "-u",
+        "QUORATE_CREDENTIALS",
+        f"XDG_CONFIG_HOME={own.parents[1]}",
+        PROGRAM,
+        "status",
+        "--endpoints",
+        "127.0.0.1:1",
+        "--timeout",
+        "1s",
+        check=False,
+    )
     assert done.stderr.count(f"your credentials are not used: {own}") == 1

@@ -21,7 +21,7 @@ NEEDS = {
     "write keys": "Put PutBatch Delete DeleteRange Txn Keys ChangeKeys LeaseKeepAlive LeaseRevoke Unlock",
     "readwrite keys": "CompareAndSet Lock Campaign Proclaim Resign",
     "read jobs": "GetJob ListJobs WatchJob JobLogs DescribeJob LocateAttempt ReadOutput ListEndpoints GetVersion ListVolumes",
-    "write jobs": "SubmitJob DeleteJob ApplyJob ApplyExtended ControlJob RunJob DeleteVolume",
+    "write jobs": "SubmitJob DeleteJob ApplyJob ApplyExtended ControlJob RunJob RetryJob PromoteJob DeleteVolume",
     "readwrite jobs": "CancelJob PlanJob",
     "read executors": "ListExecutors GetExecutor",
     "write executors": "RemoveExecutor DrainExecutor",

@@ -4,13 +4,17 @@ use super::{
     Named, checked_id, examples,
     fields::Fields,
     file::{self, JobFile, Kept},
-    folders, mistakes, read, show, watch,
+    folders,
+    follow::{failure_since, follow, last_event},
+    mistakes, read, retry, show,
+    variables::VariableArgs,
+    watch,
 };
 use crate::{
     cluster::{self, Client},
-    config::values::parse_pair,
+    config::values::{format_duration, parse_pair},
     failure::Failure,
-    output::{self, Format, harmless, records, time},
+    output::{self, Format, harmless, time},
 };
 use clap::{Args, Subcommand};
 use pb::{JobAction, JobEffect, RefusalCode};
@@ -22,9 +26,12 @@ use quorate_proto::{
     v2::{self, JobDefinition},
 };
 use serde_json::{Value, json};
-use std::{collections::BTreeSet, path::PathBuf, time::Duration};
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
-const POLL: Duration = Duration::from_millis(200);
 /// How many upcoming runs of a schedule a plan shows.
 const RUNS: usize = 3;
 
@@ -47,7 +54,7 @@ pub(crate) enum ApplyCommand {
     Apply {
         #[command(flatten)]
         files: Files,
-        /// Wait until each service is online in its new version and each batch job has ended; exit with code 1 if a job or an update fails
+        /// Wait until each service is online in its new version or has canaries to promote, and each batch job has ended; exit with code 1 if a job or an update fails
         #[arg(long)]
         watch: bool,
         /// Start a rolling update even if the plan has warnings
@@ -72,7 +79,7 @@ pub(crate) enum ApplyCommand {
         #[arg(long, value_name = "NUMBER")]
         to: Option<u32>,
     },
-    /// Stop the tasks of a job that was created from a job file, or suspend its schedule, until you resume the job
+    /// Stop the tasks of a job, or suspend its schedule, until you resume the job
     #[command(after_help = examples::PAUSE)]
     Pause(Named),
     /// Resume a paused job or a halted rolling update
@@ -86,7 +93,16 @@ pub(crate) enum ApplyCommand {
         /// Override one of the job's environment variables for this run; can be repeated
         #[arg(long = "set", value_name = "NAME=VALUE", value_parser = parse_pair)]
         parameters: Vec<(String, String)>,
+        /// Logical time of the run, which its tasks find in QUORATE_RUN_TIME: a date such as 2026-01-31, or a time such as 2026-01-31T02:30:00Z [default: now]
+        #[arg(long, value_name = "TIME", value_parser = parse_run_time)]
+        time: Option<u64>,
     },
+    /// Run the failed and canceled tasks and steps of a batch job again, and the jobs that failed because of them
+    #[command(after_help = examples::RETRY)]
+    Retry(Watched),
+    /// Let a rolling update whose canaries are healthy replace the remaining tasks
+    #[command(after_help = examples::PROMOTE)]
+    Promote(Watched),
     /// Restart a service's tasks a few at a time, which also rebalances them across the executors
     #[command(after_help = examples::RESTART)]
     Restart(Watched),
@@ -100,15 +116,32 @@ pub(crate) struct Files {
     /// Same as the FILE argument, for users of `kubectl apply -f`; can be repeated
     #[arg(short = 'f', long = "file", alias = "filename", value_name = "FILE")]
     flagged: Vec<PathBuf>,
+    #[command(flatten)]
+    variables: VariableArgs,
 }
 
 impl Files {
     fn read(self) -> Result<Vec<JobFile>, Failure> {
-        let files = folders::job_files(&[&self.flagged[..], &self.paths].concat(), |_| false)?;
-        file::read(&files)
+        let has_values = |file: &Path| self.variables.files().iter().any(|it| folders::is_same(file, it));
+        let files = folders::job_files(&[&self.flagged[..], &self.paths].concat(), has_values)?;
+
+        let values = self.variables.read()?;
+        let jobs = file::read(&files, &values)
             .map_err(|failure| mistakes::explain_flag(failure, &self.flagged))
-            .map_err(|failure| mistakes::explain_format(failure, files.iter().map(PathBuf::as_path)))
+            .map_err(|failure| mistakes::explain_format(failure, files.iter().map(PathBuf::as_path)))?;
+        values.require_declared()?;
+
+        jobs.iter().flat_map(|job| &job.warnings).for_each(|text| output::note(&format!("warning: {text}")));
+        Ok(jobs)
     }
+}
+
+/// Parses a date, which stands for its start in UTC, or a time with an offset. Returns Unix seconds.
+fn parse_run_time(text: &str) -> Result<u64, String> {
+    let time = text.parse::<jiff::Timestamp>().or_else(|_| format!("{text}T00:00:00Z").parse());
+    time.ok().and_then(|time| u64::try_from(time.as_second()).ok()).ok_or_else(|| {
+        format!("`{text}` is not a time since 1970: write 2026-01-31, 2026-01-31T02:30:00Z or 2026-01-31T03:30:00+01:00")
+    })
 }
 
 #[derive(Debug, Args)]
@@ -130,6 +163,8 @@ impl ApplyCommand {
             | Self::Rollback { job, .. }
             | Self::Resume(job)
             | Self::Run { job, .. }
+            | Self::Retry(job)
+            | Self::Promote(job)
             | Self::Restart(job) => Some(&job.id),
         }
     }
@@ -152,8 +187,12 @@ impl ApplyCommand {
             Self::Rollback { job, to } => (job, JobAction::RollBack, to.unwrap_or(0)),
             Self::Pause(Named { id }) => (Watched { id, watch: false }, JobAction::Pause, 0),
             Self::Resume(job) => (job, JobAction::Resume, 0),
-            Self::Run { job, parameters } if parameters.is_empty() => (job, JobAction::Run, 0),
-            Self::Run { job, parameters } => return run_with(cluster, job, parameters, format).await,
+            Self::Run { job, parameters, time: None } if parameters.is_empty() => (job, JobAction::Run, 0),
+            Self::Run { job, parameters, time } => {
+                return run_with(cluster, job, parameters, time, format).await;
+            }
+            Self::Retry(job) => return retry(cluster, job, format).await,
+            Self::Promote(job) => return promote(cluster, job, format).await,
             Self::Restart(job) => return restart(cluster, job, format).await,
         };
 
@@ -211,14 +250,55 @@ async fn run_with(
     cluster: &Client,
     job: Watched,
     parameters: Vec<(String, String)>,
+    time: Option<u64>,
     format: Format,
 ) -> Result<(), Failure> {
     let parameters = parameters.into_iter().map(|(name, value)| pb::Pair { name, value }).collect();
-    let change =
-        cluster.call(pb::RunJobRequest { request_id: None, id: checked_id(job.id)?, parameters }).await?;
+    let id = checked_id(job.id)?;
+
+    // A cluster at a lower feature level knows only the request without a time.
+    let change = if time.is_some() {
+        released(
+            cluster
+                .call_v2(message!(v2::RunJobRequest { id: id, parameters: parameters, time: time }))
+                .await?,
+        )
+    } else {
+        cluster.call(pb::RunJobRequest { request_id: None, id, parameters }).await?
+    };
 
     print_change(&change, format)?;
     if job.watch { watch::run(cluster, change.id, format).await } else { Ok(()) }
+}
+
+fn released(v2::JobChange { id, effect, version, .. }: v2::JobChange) -> pb::JobChange {
+    pb::JobChange { id, effect, version }
+}
+
+async fn retry(cluster: &Client, job: Watched, format: Format) -> Result<(), Failure> {
+    let changes = retry::with_dependents(cluster, checked_id(job.id)?).await?;
+    for change in &changes {
+        match format {
+            Format::Table => output::line(&format!("job {} is retried", change.id)),
+            Format::Json => print_change(&released(change.clone()), format),
+        }?;
+    }
+
+    for change in changes.into_iter().filter(|_| job.watch) {
+        watch::run(cluster, change.id, format).await?;
+    }
+    Ok(())
+}
+
+async fn promote(cluster: &Client, job: Watched, format: Format) -> Result<(), Failure> {
+    let id = checked_id(job.id)?;
+    let seen = if job.watch { Some(last_event(cluster, &id).await) } else { None };
+
+    let change = released(cluster.call_v2(message!(v2::PromoteJobRequest { id: id })).await?);
+    print_change(&change, format)?;
+
+    let Some(seen) = seen else { return Ok(()) };
+    follow(cluster, change, seen, format).await
 }
 
 async fn restart(cluster: &Client, job: Watched, format: Format) -> Result<(), Failure> {
@@ -241,34 +321,6 @@ async fn restart(cluster: &Client, job: Watched, format: Format) -> Result<(), F
     tokio::select! {
         followed = follow(cluster, change, seen, format) => followed,
         failure = failure_since(cluster, &id, &before) => Err(failure),
-    }
-}
-
-/// Waits until an attempt that was placed after the status `before` has failed. A restart would wait for it without end.
-async fn failure_since(cluster: &Client, id: &str, before: &pb::JobStatus) -> Failure {
-    let has_failed = |task: &&pb::Task| {
-        let old = before.tasks.binary_search_by_key(&task.number, |it| it.number).map(|at| &before.tasks[at]);
-        old.is_ok_and(|old| task.epoch > old.epoch && task.failures_total > old.failures_total)
-    };
-
-    loop {
-        tokio::time::sleep(POLL).await;
-        let status = match show::whole(cluster, id).await {
-            Ok(status) => status,
-            Err(failure) => return failure,
-        };
-
-        if let Some(task) = status.tasks.iter().find(has_failed) {
-            let why = format!(
-                "task {} of job {id} has failed; the restart goes on when it is healthy",
-                task.number
-            );
-            let next = format!(
-                "`quorate job events {id}` says why, `quorate job logs {id} --task {}` what it wrote",
-                task.number
-            );
-            return Failure::refused(why).with_next(next);
-        }
     }
 }
 
@@ -415,6 +467,24 @@ fn print_change(
     }
 }
 
+/// What a rolling update with canaries would do first.
+fn canaries(Plan { change, wanted: (wanted, tail), .. }: &Plan) -> Option<String> {
+    let update = tail.as_ref().and_then(|tail| tail.update).unwrap_or_default();
+    let canaries = update.canaries.min(wanted.tasks);
+    if change.effect() != JobEffect::Rolling || canaries == 0 {
+        return None;
+    }
+
+    let promotion = match update.promote_after_ms {
+        0 => format!("you run `quorate job promote {}`", change.id),
+        ms => format!("they have stayed healthy for another {}", format_duration(Duration::from_millis(ms))),
+    };
+    Some(format!(
+        "it would start on {canaries} of {} tasks as canaries, and wait until {promotion}",
+        wanted.tasks
+    ))
+}
+
 fn print_plan(plan: &Plan, format: Format) -> Result<(), Failure> {
     let Plan { change, wanted: (wanted, _), .. } = plan;
     let Fields(old) = plan.current.as_ref().map(Fields::of).unwrap_or_default();
@@ -448,6 +518,8 @@ fn print_plan(plan: &Plan, format: Format) -> Result<(), Failure> {
         JobEffect::Updated => format!("job {} would be updated, and no task replaced", change.id),
         effect => format!("job {} would be {}", change.id, word(effect)),
     })?;
+
+    canaries(plan).iter().try_for_each(|text| output::line(text))?;
 
     for key in keys {
         for (sign, fields) in [('-', &old), ('+', &new)] {
@@ -493,81 +565,4 @@ async fn apply(
         follow(cluster, change, seen, format).await?;
     }
     Ok(())
-}
-
-/// The log index of a job's newest event; 0 if the job cannot be read.
-async fn last_event(cluster: &Client, id: &str) -> u64 {
-    show::describe(cluster, id)
-        .await
-        .ok()
-        .and_then(|it| it.events.last().map(|event| event.index))
-        .unwrap_or(0)
-}
-
-/// Waits until a service runs in the version of a change, or a batch job has ended. Prints the events after the index `seen`.
-async fn follow(
-    cluster: &Client,
-    pb::JobChange { id, version, .. }: pb::JobChange,
-    mut seen: u64,
-    format: Format,
-) -> Result<(), Failure> {
-    let mut shown = Vec::new();
-    loop {
-        let status =
-            cluster.call(pb::GetJobRequest { id: id.clone(), tasks: true, ..Default::default() }).await?;
-        let job = status.job.clone().unwrap_or_default();
-        if job.specification().r#type() == pb::JobType::Batch {
-            return if job.options().schedule.is_some() {
-                Ok(())
-            } else {
-                watch::run(cluster, id, format).await
-            };
-        }
-
-        if format == Format::Table {
-            let events = show::describe(cluster, &id).await?.events;
-            let reasons: Vec<_> =
-                status.waiting.iter().map(|it| format!("a task waits: {}", it.reason)).collect();
-            let news = events
-                .iter()
-                .filter(|it| it.index > seen)
-                .map(|it| &it.text)
-                .chain(reasons.iter().filter(|it| !shown.contains(*it)));
-            news.into_iter().try_for_each(|text| output::line(&format!("  {}", harmless(text))))?;
-            seen = events.last().map_or(seen, |it| it.index);
-            shown = reasons;
-        }
-
-        let counts = status.counts.unwrap_or_default();
-        let trial = job.progress().trial();
-        let is_online = !records::is_scaled_to_zero(&job) && counts.online == status.size();
-        let is_emptied = records::is_scaled_to_zero(&job) && counts.total() == 0;
-        let why = match (records::phase(&job), job.progress().version) {
-            // A service that has never had a task stays `created`.
-            ("created" | "running", now) if now == version && is_emptied => {
-                return super::report(&status, format);
-            }
-            ("created" | "running", _) if let Some(failed) = trial.filter(|it| !it.failure.is_empty()) => {
-                harmless(&failed.failure)
-            }
-            ("running", now) if now == version && trial.is_none() && is_online => {
-                return super::report(&status, format);
-            }
-            ("created" | "running", now) if now != version && counts.assigned == 0 => {
-                format!("it is at version {now}")
-            }
-            ("created" | "running" | "rolling" | "waiting", _) => {
-                tokio::time::sleep(POLL).await;
-                continue;
-            }
-            (phase, _) => format!("it is {phase}"),
-        };
-
-        let next = format!(
-            "`quorate job events {id}` says why, `quorate job logs {id} --all --attempts` what its tasks wrote"
-        );
-        return Err(
-            Failure::refused(format!("job {id} has not reached version {version}: {why}")).with_next(next)
-        );
-    }
 }

@@ -107,7 +107,9 @@ Examples:
   Create or update a job, and wait for the result:
     quorate job apply web.toml --watch
   Apply all job files in a directory:
-    quorate job apply jobs/";
+    quorate job apply jobs/
+  Apply a file with other values for its variables:
+    quorate job apply web.toml --var-file production.toml --var tag=1.5";
 
 pub(super) const SCALE: &str = "\
 The next `quorate job apply` resets the number of tasks to the value in the job file.
@@ -138,7 +140,23 @@ Examples:
   Start a scheduled job now, and wait for the result:
     quorate job run nightly --watch
   Run a batch job again, with a different environment variable:
-    quorate job run import --set DAY=2026-01-31";
+    quorate job run import --set DAY=2026-01-31
+  Make up for the run of an earlier day:
+    quorate job run nightly --time 2026-01-31";
+
+pub(super) const RETRY: &str = "\
+Tasks and steps that have finished do not run again. To run the whole job again, use `quorate job run`.
+
+Examples:
+  Resume a failed pipeline, and wait for the result:
+    quorate job retry monthly --watch";
+
+pub(super) const PROMOTE: &str = "\
+A service has canaries if its job file sets `update.canaries`. To discard them, use `quorate job rollback`.
+
+Examples:
+  Promote the new version, and wait until all tasks run it:
+    quorate job promote web --watch";
 
 pub(super) const RESTART: &str = "\
 Examples:

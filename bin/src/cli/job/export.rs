@@ -5,6 +5,7 @@ use super::{
     file::{self, Kept},
     lines::Lines,
     read,
+    variables::Values,
 };
 use crate::{
     cluster::Client,
@@ -61,7 +62,8 @@ fn job_file(id: &str, definition: &JobDefinition) -> Result<String, String> {
 /// The one job in this TOML, as a cluster would keep it.
 fn kept(text: &str) -> Result<Kept, String> {
     let path = Path::new("job.toml");
-    let jobs = file::of_documents([(path, document::parse(path, text))]).map_err(|it| it.to_string())?;
+    let jobs = file::of_documents([(path, document::parse(path, text))], &Values::default())
+        .map_err(|it| it.to_string())?;
     jobs.into_iter().next().map(|job| job.kept).ok_or_else(|| "it has no job".to_owned())
 }
 

@@ -1,8 +1,12 @@
 //! A job as the keys and values that `quorate job plan` compares. They follow from the [`Lines`] of its file, so a new key needs
 //! nothing here.
 
-use super::{file::Kept, lines::Lines};
+use super::{
+    file::{Kept, PULLS},
+    lines::Lines,
+};
 use crate::config::host::format_amounts;
+use quorate_core::offer::{MEMORY, shown};
 use quorate_proto::{
     v1 as pb,
     v2::{self, JobDefinition},
@@ -97,7 +101,16 @@ impl Fields {
             self.add("config", content(&engine.config));
         }
 
-        for v2::Step { name, argv, tasks, after, resources, .. } in &job.steps {
+        for v2::Step { name, argv, tasks, after, resources, container, .. } in &job.steps {
+            if let Some(v2::Container { image, entrypoint, pull, shared_memory_bytes, .. }) = container {
+                let pull = PULLS.iter().find(|(_, policy)| i32::from(*policy) == *pull);
+                let shared_memory = (*shared_memory_bytes != 0).then(|| shown(MEMORY, *shared_memory_bytes));
+
+                self.add(&format!("steps.{name}.image"), image.clone());
+                self.add(&format!("steps.{name}.entrypoint"), list(entrypoint));
+                self.add(&format!("steps.{name}.pull"), pull.map_or("", |(word, _)| word).to_owned());
+                self.add(&format!("steps.{name}.shared_memory"), shared_memory.unwrap_or_default());
+            }
             self.add(&format!("steps.{name}.command"), list(argv));
             self.add(&format!("steps.{name}.tasks"), tasks.to_string());
             self.add(&format!("steps.{name}.after"), list(after));

@@ -1,6 +1,11 @@
 //! Reads jobs from files. `docs/reference/job-files.md` lists the keys, and `lines.rs` writes them.
 
-use super::{mistakes::FOREIGN_KEYS, selector};
+use super::{
+    mistakes::FOREIGN_KEYS,
+    selector,
+    substitution::substitute,
+    variables::{Values, Variables},
+};
 use crate::{
     config::{
         document::{self, Node, Value},
@@ -15,7 +20,8 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use quorate_core::{
     command::{applied_definition, dependency_order},
     limits::{
-        BACKOFF_GROWTH_PERCENT, EXECUTOR_SLOTS, JOB_TASKS, RETRY_FAILURES, RUN_HISTORY, SPECIFICATION_BYTES,
+        BACKOFF_GROWTH_PERCENT, CANARIES, EXECUTOR_SLOTS, JOB_TASKS, RETRY_FAILURES, RUN_HISTORY,
+        SPECIFICATION_BYTES,
     },
 };
 use quorate_proto::message;
@@ -54,6 +60,8 @@ pub(crate) struct JobFile {
     pub(crate) definition: JobDefinition,
     /// What the check of a master makes of that.
     pub(crate) kept: Kept,
+    /// What the file probably does not mean, each with its line.
+    pub(super) warnings: Vec<String>,
     /// The line of each key, for messages.
     lines: BTreeMap<String, usize>,
 }
@@ -78,13 +86,14 @@ impl JobFile {
 }
 
 /// Reads and checks the jobs of these files. Each job comes after the jobs that it waits for.
-pub(crate) fn read(paths: &[PathBuf]) -> Result<Vec<JobFile>, Failure> {
-    of_documents(paths.iter().map(|path| (path.as_path(), document::all(path))))
+pub(crate) fn read(paths: &[PathBuf], values: &Values) -> Result<Vec<JobFile>, Failure> {
+    of_documents(paths.iter().map(|path| (path.as_path(), document::all(path))), values)
 }
 
 /// The same for files that are parsed already, or have failed to be.
 pub(crate) fn of_documents<'a>(
     files: impl IntoIterator<Item = (&'a Path, Result<Vec<Node>, String>)>,
+    values: &Values,
 ) -> Result<Vec<JobFile>, Failure> {
     let mut jobs = Vec::<JobFile>::new();
     let mut errors = Vec::new();
@@ -94,8 +103,18 @@ pub(crate) fn of_documents<'a>(
             Vec::new()
         });
 
-        for node in documents.into_iter().flat_map(jobs_in) {
-            match one(path, &node) {
+        let mut nodes = Vec::from_iter(documents.into_iter().flat_map(jobs_in));
+        let findings = RefCell::default();
+        let variables = values.take_declarations(&mut nodes, &findings);
+        let of_variables = with_lines(path, findings.into_inner().errors);
+        if !of_variables.is_empty() {
+            // Without the values, the jobs would only have errors that follow from these.
+            errors.extend(of_variables);
+            continue;
+        }
+
+        for node in nodes {
+            match one(path, node, variables.as_ref()) {
                 Ok(job) if jobs.iter().any(|other| other.id == job.id) => {
                     errors.push(job.located(&format!("id is {:?}: an earlier job has it", job.id)));
                 }
@@ -106,7 +125,8 @@ pub(crate) fn of_documents<'a>(
     }
 
     if errors.is_empty() && jobs.is_empty() {
-        errors.push("there is no job: the files have only keys that begin with x-".to_owned());
+        errors
+            .push("there is no job: the files have only `variables`, or keys that begin with x-".to_owned());
     }
     if !errors.is_empty() {
         return Err(Failure::usage(errors.join("\nerror: ")));
@@ -136,27 +156,36 @@ fn jobs_in(document: Node) -> Vec<Node> {
     jobs
 }
 
-/// Reads and checks one job. The errors are in the order of their lines.
-fn one(path: &Path, node: &Node) -> Result<JobFile, Vec<String>> {
+/// Messages with their file and their lines, in the order of those.
+fn with_lines(path: &Path, mut messages: Vec<(usize, String)>) -> Vec<String> {
+    messages.sort();
+    messages.iter().map(|(line, why)| harmless(&format!("{}, line {line}: {why}", path.display()))).collect()
+}
+
+/// Reads and checks one job.
+fn one(path: &Path, mut node: Node, variables: Option<&Variables>) -> Result<JobFile, Vec<String>> {
+    let substituted = substitute(&mut node, variables);
+    if !substituted.errors.is_empty() {
+        return Err(with_lines(path, substituted.errors));
+    }
+
     let findings = RefCell::default();
-    let read = Field::new(String::new(), Some(node), &findings)
+    let read = Field::new(String::new(), Some(&node), &findings)
         .with_foreign_keys(FOREIGN_KEYS)
         .table(|keys| (keys.get("id").text(), definition(keys, path)));
     let Findings { mut errors, lines, .. } = findings.into_inner();
-    let (id, definition) = read.unwrap_or_default();
+    let (id, mut definition) = read.unwrap_or_default();
+    definition.expands_ports = substituted.expands_ports;
 
     if errors.is_empty() && id.is_empty() {
         errors.push((node.line, "id is missing: every job needs one".to_owned()));
     }
-    errors.sort();
     if !errors.is_empty() {
-        return Err(errors
-            .iter()
-            .map(|(line, why)| harmless(&format!("{}, line {line}: {why}", path.display())))
-            .collect());
+        return Err(with_lines(path, errors));
     }
 
-    let mut job = JobFile { path: path.to_owned(), id, definition, kept: Kept::default(), lines };
+    let warnings = with_lines(path, substituted.warnings);
+    let mut job = JobFile { path: path.to_owned(), id, definition, kept: Kept::default(), warnings, lines };
     job.kept = applied_definition(&job.id, Some(job.definition.clone()))
         .map_err(|refused| vec![job.located(&refused.message)])?;
     Ok(job)
@@ -196,14 +225,18 @@ fn definition(job: &Keys<'_>, path: &Path) -> JobDefinition {
         after: job.get("after").list(Field::text),
         schedule: schedule(&job.get("schedule")),
         steps: tables(&job.get("steps"), |keys| {
-            has_text.set(has_text.get() || keys.get("command").is_text());
-            step(keys)
+            let step = step(keys);
+            has_text.set(has_text.get() || (keys.get("command").is_text() && step.container.is_none()));
+            step
         }),
         output_limit_bytes: job.get("output_limit").parsed(parse_size),
         keep_ms: job.get("keep").milliseconds(),
     });
     add_type(job, &mut definition);
-    bypass_entrypoint(job, has_text.get(), &mut definition);
+    if let Some(container) = &mut definition.container {
+        let argv = Some(&mut definition.argv).filter(|_| definition.steps.is_empty());
+        bypass_entrypoint(job, has_text.get(), container, argv);
+    }
 
     // A job of steps or of a registered type has no number of tasks, but its file may spell out the default.
     if definition.engine.is_some() || !definition.steps.is_empty() {
@@ -270,22 +303,24 @@ fn container(job: &Keys<'_>) -> Option<v2::Container> {
 }
 
 /// Keeps a command from becoming arguments of the image's entrypoint: if it is a text for a shell, or if `entrypoint` is an empty list.
-fn bypass_entrypoint(job: &Keys<'_>, has_text: bool, definition: &mut JobDefinition) {
-    let Some(container) = &mut definition.container else { return };
-    let entrypoint = job.get("entrypoint");
+/// `argv` is `None` for the commands of steps, which must stay whole.
+fn bypass_entrypoint(
+    keys: &Keys<'_>,
+    has_text: bool,
+    container: &mut v2::Container,
+    argv: Option<&mut Vec<String>>,
+) {
+    let entrypoint = keys.get("entrypoint");
 
-    if !container.entrypoint.is_empty() {
-        if has_text {
+    match argv {
+        _ if !container.entrypoint.is_empty() && has_text => {
             entrypoint.fail("it would get `sh -c` as arguments: write the command as a list");
         }
-    } else if !has_text && !entrypoint.is_list() {
-        // The command is meant for the image's entrypoint.
-    } else if !definition.steps.is_empty() {
-        container.entrypoint = ["sh", "-c", "exec \"$@\"", "sh"].map(str::to_owned).into();
-    } else if definition.argv.is_empty() {
-        entrypoint.fail("it is empty, so there must be a command");
-    } else {
-        container.entrypoint = definition.argv.drain(..if has_text { 2 } else { 1 }).collect();
+        // The command is meant for the file's entrypoint, or for the image's.
+        _ if !container.entrypoint.is_empty() || !(has_text || entrypoint.is_list()) => {}
+        None => container.entrypoint = ["sh", "-c", "exec \"$@\"", "sh"].map(str::to_owned).into(),
+        Some(argv) if argv.is_empty() => entrypoint.fail("it is empty, so there must be a command"),
+        Some(argv) => container.entrypoint = argv.drain(..if has_text { 2 } else { 1 }).collect(),
     }
 }
 
@@ -422,6 +457,8 @@ fn update(keys: &Keys<'_>) -> v2::UpdatePolicy {
         deadline_ms: keys.get("deadline").milliseconds(),
         halt_on_failure: keys.get("on_failure").parsed(|text| one_of(text, "rule", &rules)),
         start_first: keys.get("order").parsed(|text| one_of(text, "order", &orders)),
+        canaries: keys.get("canaries").count(CANARIES),
+        promote_after_ms: keys.get("promote_after").milliseconds(),
     })
 }
 
@@ -458,12 +495,18 @@ pub(super) const OVERLAPS: [(&str, Overlap); 3] =
     [("skip", Overlap::Unspecified), ("allow", Overlap::Allow), ("replace", Overlap::Replace)];
 
 fn step(keys: &Keys<'_>) -> v2::Step {
+    let mut container = container(keys);
+    if let Some(container) = &mut container {
+        bypass_entrypoint(keys, keys.get("command").is_text(), container, None);
+    }
+
     message!(v2::Step {
         name: keys.get("name").text(),
         argv: command(&keys.get("command")),
         tasks: keys.get("tasks").count(JOB_TASKS),
         after: keys.get("after").list(Field::text),
         resources: resources(keys),
+        container: container,
     })
 }
 
@@ -553,7 +596,10 @@ mod tests {
     fn errors(path: &str) -> String {
         let text = format!("{path} = \"x\"");
         let name = Path::new("job.toml");
-        of_documents([(name, document::parse(name, &text))]).err().map(|it| it.message).unwrap_or_default()
+        of_documents([(name, document::parse(name, &text))], &Values::default())
+            .err()
+            .map(|it| it.message)
+            .unwrap_or_default()
     }
 
     #[test]

@@ -10,6 +10,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
+/// Whether two paths lead to the same existing file.
+pub(crate) fn is_same(one: &Path, other: &Path) -> bool {
+    one.canonicalize().is_ok_and(|one| other.canonicalize().is_ok_and(|other| one == other))
+}
+
 /// Replaces each directory in `paths` by the job files in it, sorted by name. Files that are `excluded` are left out.
 pub(crate) fn job_files(
     paths: &[PathBuf],

@@ -3,16 +3,23 @@
 use super::{
     file::{OVERLAPS, PULLS},
     selector,
+    substitution::is_variable,
 };
 use crate::config::values::format_duration;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use quorate_core::offer::{MEMORY, shown};
+use quorate_core::{
+    command::references,
+    offer::{MEMORY, shown},
+};
 use quorate_proto::{
     v1 as pb,
     v2::{self, JobDefinition},
 };
 use std::time::Duration;
 use toml::{Table, Value};
+
+/// Only a file with this key can refer to ports.
+const VARIABLES: &str = "variables";
 
 /// One key of a file with its value.
 pub(super) struct Line {
@@ -94,6 +101,9 @@ impl Lines {
     pub(super) fn of(id: &str, job: &JobDefinition) -> Self {
         let mut lines = Self(Vec::new());
         lines.add("id", id);
+        if job.expands_ports {
+            lines.0.push(Line { key: VARIABLES, value: Table::new().into(), has_default: false });
+        }
         lines.program(job);
         lines.inputs(job);
         lines.placement(job);
@@ -104,7 +114,9 @@ impl Lines {
     }
 
     pub(super) fn text(&self) -> String {
-        self.0.iter().map(Line::text).collect()
+        let text = String::from_iter(self.0.iter().map(Line::text));
+        let has_variables = self.0.iter().any(|line| line.key == VARIABLES);
+        if has_variables { references::escape(&text, is_variable) } else { text }
     }
 
     fn add(&mut self, key: &'static str, value: impl Into<Value>) {
@@ -150,8 +162,14 @@ impl Lines {
         }
 
         let step = |step: &v2::Step| {
+            let container = step.container.clone().unwrap_or_default();
+            let shared_memory = Some(container.shared_memory_bytes).filter(|bytes| *bytes != 0);
             table([
                 ("name", text(&step.name)),
+                ("image", text(&container.image)),
+                ("entrypoint", texts(&container.entrypoint)),
+                ("pull", if container.pull == 0 { text("") } else { word(&PULLS, container.pull) }),
+                ("shared_memory", shared_memory.map(|bytes| shown(MEMORY, bytes)).unwrap_or_default().into()),
                 ("command", texts(&step.argv)),
                 ("tasks", if step.tasks == 1 { 0 } else { step.tasks }.into()),
                 ("after", texts(&step.after)),
@@ -275,6 +293,8 @@ impl Lines {
             if update.start_first {
                 self.add("update.order", "start-first");
             }
+            self.add("update.canaries", update.canaries);
+            self.add("update.promote_after", time(update.promote_after_ms));
         }
     }
 

@@ -6,13 +6,17 @@ mod export;
 pub(crate) mod fields;
 pub(crate) mod file;
 pub(super) mod folders;
+mod follow;
 mod history;
 mod lines;
 mod logs;
 pub(super) mod mistakes;
 mod read;
+mod retry;
 pub(crate) mod selector;
 pub(super) mod show;
+mod substitution;
+pub(crate) mod variables;
 mod watch;
 
 use super::Shared;

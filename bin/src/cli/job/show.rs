@@ -109,6 +109,11 @@ pub(super) async fn run(cluster: &Client, id: &str, format: Format) -> Result<()
     if format == Format::Json {
         let mut value = records::job(&status);
         services::add_health(&mut value, tail.health_of(id));
+        if let Some(hold) = tail.hold_of(id) {
+            let are_healthy = hold.healthy_since_ms != 0;
+            value["hold"] =
+                json!({ "awaits": hold.awaits, "canaries": hold.canaries, "healthy": are_healthy });
+        }
         if !usage.is_empty() {
             value["usage"] = services::tasks_json(usage);
         }
@@ -134,6 +139,7 @@ pub(super) async fn run(cluster: &Client, id: &str, format: Format) -> Result<()
         ))?;
     }
     facts(&job, &definition, &more.versions).iter().try_for_each(|fact| output::line(&harmless(fact)))?;
+    hold(&tail, &job).iter().try_for_each(|line| output::line(line))?;
     if !status.tasks.is_empty() {
         tasks(&status.tasks)?;
     }
@@ -147,6 +153,29 @@ pub(super) async fn run(cluster: &Client, id: &str, format: Format) -> Result<()
     let mut table = Table::new(["JOB", "STATE", "DETAIL", "MESSAGE"]);
     children.for_each(|cells| table.row(cells.map(|cell| format!("{cell:.80}"))));
     if more.children.is_empty() { Ok(()) } else { table.print() }
+}
+
+/// Whether a job's rolling update goes on only when a user promotes it.
+pub(super) fn needs_promotion(tail: &v2::ReplyTail, id: &str) -> bool {
+    tail.hold_of(id).is_some_and(|hold| hold.healthy_since_ms != 0)
+        && tail.of_job(id).and_then(|it| it.update).is_none_or(|update| update.promote_after_ms == 0)
+}
+
+/// What keeps a job's rolling update from replacing all tasks, if anything does.
+fn hold(tail: &v2::ReplyTail, job: &pb::Job) -> Option<String> {
+    let (id, version) = (&job.id, job.progress().version);
+    let hold = tail.hold_of(id)?;
+    if !hold.awaits.is_empty() {
+        return Some(format!("version {version} waits for {}", hold.awaits.join(", ")));
+    }
+
+    let next = match hold.healthy_since_ms {
+        0 => "not all are healthy yet".to_owned(),
+        _ if needs_promotion(tail, id) => format!("all are healthy, and wait for `quorate job promote {id}`"),
+        _ => "all are healthy, and are promoted after `update.promote_after`".to_owned(),
+    };
+    let tasks = Vec::from_iter(hold.canaries.iter().map(u32::to_string)).join(", ");
+    Some(format!("canaries of version {version}: task {tasks}; {next}"))
 }
 
 /// Where the tasks of a job listen, fetched page by page.

@@ -1,6 +1,7 @@
 //! The flags of `quorate simulate`.
 
 use super::{files, phrases::parse_time};
+use crate::cli::job::{folders, variables::VariableArgs};
 use crate::{cli::Shared, failure::Failure};
 use clap::{ArgGroup, Args};
 use quorate_scenario::Action;
@@ -49,6 +50,8 @@ pub(crate) struct SimulateArgs {
     /// Start from the state of the running cluster, without modifying that cluster
     #[arg(long, conflicts_with = "backup", help_heading = BEGINNING)]
     pub(super) cluster: bool,
+    #[command(flatten, next_help_heading = BEGINNING)]
+    pub(super) variables: VariableArgs,
 
     /// Crash these machines
     #[arg(long, value_name = "MACHINES", help_heading = EVENTS)]
@@ -129,7 +132,8 @@ impl SimulateArgs {
 
     /// The inputs that are no job files, but may lie among them.
     pub(super) fn named_files(&self) -> Vec<&Path> {
-        [&self.fleet, &self.story, &self.backup].into_iter().flatten().map(PathBuf::as_path).collect()
+        let files = [&self.fleet, &self.story, &self.backup].into_iter().flatten();
+        files.chain(self.variables.files()).map(PathBuf::as_path).collect()
     }
 
     /// Refuses flags that would have no effect, and a report that would overwrite an input or fail after a long search.
@@ -145,7 +149,7 @@ impl SimulateArgs {
         inputs.extend(self.apply.iter().chain(&self.apply_failing).map(Path::new));
 
         for report in [&self.save, &self.html, &self.junit].into_iter().flatten() {
-            if inputs.iter().any(|input| files::is_same(input, report)) {
+            if inputs.iter().any(|input| folders::is_same(input, report)) {
                 return Err(Failure::usage(format!(
                     "{} is also an input file: write to another file",
                     report.display()

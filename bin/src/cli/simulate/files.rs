@@ -3,7 +3,8 @@
 use crate::{
     cli::job::{
         file::{self, JobFile},
-        folders,
+        folders::{self, is_same},
+        variables::Values,
     },
     config::{
         document::{self, Value},
@@ -18,10 +19,6 @@ use std::{
     cell::RefCell,
     path::{Component, Path, PathBuf},
 };
-
-pub(super) fn is_same(one: &Path, other: &Path) -> bool {
-    one.canonicalize().is_ok_and(|one| other.canonicalize().is_ok_and(|other| one == other))
-}
 
 pub(super) fn folder_of(file: &Path) -> &Path {
     file.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."))
@@ -45,8 +42,8 @@ pub(super) fn job_files(paths: &[PathBuf], others: &[&Path]) -> Result<Vec<PathB
 }
 
 /// Reads job files as `job apply` does.
-pub(super) fn jobs(files: &[PathBuf]) -> Result<Vec<Job>, Failure> {
-    file::read(files)?.into_iter().map(simulated).collect()
+pub(super) fn jobs(files: &[PathBuf], values: &Values) -> Result<Vec<Job>, Failure> {
+    file::read(files, values)?.into_iter().map(simulated).collect()
 }
 
 fn simulated(job: JobFile) -> Result<Job, Failure> {

@@ -35,8 +35,9 @@ pub(super) async fn run(args: SimulateArgs, shared: &Shared) -> Result<(), Failu
         None if args.cluster => origin::of_cluster(&shared.cluster()?).await?,
         None => Setup::default(),
     };
+    let values = args.variables.read()?;
     if !job_files.is_empty() {
-        setup.jobs = files::jobs(&job_files)?;
+        setup.jobs = files::jobs(&job_files, &values)?;
     }
     let timed =
         args.fleet.as_deref().map(|path| fleet::read(path, &mut setup, args.has_origin())).transpose()?;
@@ -45,7 +46,7 @@ pub(super) async fn run(args: SimulateArgs, shared: &Shared) -> Result<(), Failu
     let cluster =
         Cluster::new(setup, |time| progress.tell(|| format!("setting the cluster up: {}s", time.as_secs())));
     let cluster = cluster.map_err(wrong)?;
-    let search = story::read(&args, &cluster, &timed.unwrap_or_default())?;
+    let search = story::read(&args, &cluster, &values, &timed.unwrap_or_default())?;
 
     let report = play(&cluster, &search, &progress).map_err(wrong)?;
     write_files(&args, &report)?;

@@ -9,6 +9,7 @@ use super::{
     wrong,
 };
 use crate::{
+    cli::job::variables::Values,
     config::{
         reader::{Field, Keys},
         values::format_duration,
@@ -59,12 +60,20 @@ struct Draft {
 }
 
 /// Reads what is to happen to a cluster, and what is expected of it.
-pub(super) fn read(args: &SimulateArgs, cluster: &Cluster, timed: &[Timed]) -> Result<Search, Failure> {
+pub(super) fn read(
+    args: &SimulateArgs,
+    cluster: &Cluster,
+    values: &Values,
+    timed: &[Timed],
+) -> Result<Search, Failure> {
     let mut draft = match &args.story {
-        Some(path) => files::table(path, |keys| Draft::of_file(keys, path, cluster, args.seeds.is_some()))?,
+        Some(path) => {
+            files::table(path, |keys| Draft::of_file(keys, path, cluster, values, args.seeds.is_some()))?
+        }
         None => Draft::default(),
     };
-    draft.add_flags(args, cluster).map_err(Failure::usage)?;
+    draft.add_flags(args, cluster, values).map_err(Failure::usage)?;
+    values.require_declared()?;
     draft.check_events(cluster).map_err(wrong)?;
     draft.check_names(cluster, timed).map_err(wrong)?;
 
@@ -88,7 +97,7 @@ pub(super) fn read(args: &SimulateArgs, cluster: &Cluster, timed: &[Timed]) -> R
 }
 
 impl Draft {
-    fn of_file(keys: &Keys<'_>, path: &Path, cluster: &Cluster, has_seeds: bool) -> Self {
+    fn of_file(keys: &Keys<'_>, path: &Path, cluster: &Cluster, values: &Values, has_seeds: bool) -> Self {
         let mut search = Search::default();
         search.story.duration = keys.get("duration").parsed(|text| parse_time(text).map(Some));
         search.budget =
@@ -97,8 +106,9 @@ impl Draft {
             keys.refuse(&["budget"], "it is tried only in a search: add --seeds 1000");
         }
 
-        let events =
-            keys.get("events").list(|item| item.table(|keys| event_of_file(item, keys, path, cluster)));
+        let events = keys
+            .get("events")
+            .list(|item| item.table(|keys| event_of_file(item, keys, path, cluster, values)));
         let expectations = keys.get("expect").list(|item| {
             if item.is_blank() {
                 item.fail("it is empty: write something like `web keeps 2`");
@@ -108,12 +118,13 @@ impl Draft {
         Self { events: events.into_iter().flatten().collect(), expectations, search }
     }
 
-    fn add_flags(&mut self, args: &SimulateArgs, cluster: &Cluster) -> Result<(), String> {
+    fn add_flags(&mut self, args: &SimulateArgs, cluster: &Cluster, values: &Values) -> Result<(), String> {
         for (action, texts) in args.events() {
             let flag = format!("--{}", key_of(action).replace('_', "-"));
 
             for text in texts {
-                let mut event = event(action, text, None, cluster).map_err(|why| format!("{flag}: {why}"))?;
+                let mut event =
+                    event(action, text, None, cluster, values).map_err(|why| format!("{flag}: {why}"))?;
                 event.place.clone_from(&flag);
                 self.events.push(event);
             }
@@ -234,7 +245,13 @@ pub(super) fn job_ids<'a>(cluster: &'a Cluster, events: &'a [Event]) -> BTreeSet
     cluster.state().jobs().map(|(id, _)| id.as_str()).chain(applied).collect()
 }
 
-fn event_of_file(item: &Field<'_>, keys: &Keys<'_>, path: &Path, cluster: &Cluster) -> Event {
+fn event_of_file(
+    item: &Field<'_>,
+    keys: &Keys<'_>,
+    path: &Path,
+    cluster: &Cluster,
+    values: &Values,
+) -> Event {
     let at = keys.get("at").parsed(parse_time);
     let lasts = keys.get("for").parsed(|text| parse_span(text).map(Some));
     let deadline = keys.get("deadline").parsed(|text| parse_span(text).map(Some));
@@ -261,7 +278,7 @@ fn event_of_file(item: &Field<'_>, keys: &Keys<'_>, path: &Path, cluster: &Clust
         keys.refuse(&["deadline"], "only drain has it");
     }
 
-    let made = |text: &str| event(*action, text, Some(path), cluster);
+    let made = |text: &str| event(*action, text, Some(path), cluster, values);
     let mut event = if field.is_list() && is_about_machines(*action) {
         made(&field.list(Field::text).join(",")).inspect_err(|why| field.fail(why)).unwrap_or_default()
     } else {
@@ -276,7 +293,13 @@ fn event_of_file(item: &Field<'_>, keys: &Keys<'_>, path: &Path, cluster: &Clust
 }
 
 /// An event at the beginning. A path is relative to the file `beside`, if there is one.
-fn event(action: Action, text: &str, beside: Option<&Path>, cluster: &Cluster) -> Result<Event, String> {
+fn event(
+    action: Action,
+    text: &str,
+    beside: Option<&Path>,
+    cluster: &Cluster,
+    values: &Values,
+) -> Result<Event, String> {
     let mut event = message!(Event { action: action, subject: text.to_owned() });
 
     match action {
@@ -287,7 +310,8 @@ fn event(action: Action, text: &str, beside: Option<&Path>, cluster: &Cluster) -
             let path = beside.map_or_else(|| text.into(), |story| story.with_file_name(text));
             event.subject = path.display().to_string();
 
-            let jobs = files::job_files(&[path], beside.as_slice()).and_then(|found| files::jobs(&found));
+            let jobs =
+                files::job_files(&[path], beside.as_slice()).and_then(|found| files::jobs(&found, values));
             event.jobs = jobs.map_err(|failure| failure.message.replace("\nerror: ", "; "))?.into();
         }
         Action::Run | Action::Unready => {}

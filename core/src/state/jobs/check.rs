@@ -114,6 +114,10 @@ fn check_job(tables: &Tables, id: &JobId) -> Result<(), String> {
         };
     };
 
+    if job.hold().is_some() && (job.held_version().is_none() || !job.progress().awaits.is_empty()) {
+        return Err(format!("job {id} has a hold, but no update that keeps an earlier version running"));
+    }
+
     let tasks = job.specification().own_tasks();
     // A service that shrinks keeps tasks until they have stopped.
     if all < tasks || (all > tasks && job.progress.is_none()) {

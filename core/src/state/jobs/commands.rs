@@ -51,6 +51,13 @@ pub(crate) fn apply(txn: &mut Txn<'_>, command: LogCommand) -> Handled {
         LogCommand::DeleteJob { id } => job::delete(txn, &id),
         LogCommand::Jobs { request } => change(txn, *request),
         LogCommand::ApplyJob { request, tail } => apply_job(txn, *request, tail.map(|tail| *tail)),
+        LogCommand::RetryJob { id } => apply::retry(txn, &id).map(|change| reconciled(txn, change)),
+        LogCommand::PromoteJob { id } => apply::promote(txn, &id).map(|change| reconciled(txn, change)),
+        LogCommand::RunJob { request } => {
+            let wall_ms = request.time.map(|seconds| seconds.saturating_mul(1_000));
+            let inputs = runs::Inputs { parameters: &request.parameters, wall_ms };
+            apply::run(txn, &request.id, inputs).map(|change| reconciled(txn, change))
+        }
         other => return apply_internal(txn, other),
     })
 }
@@ -96,9 +103,13 @@ fn submit_job(txn: &mut Txn<'_>, id: Option<JobId>, specification: pb::JobSpecif
 }
 
 fn apply_job(txn: &mut Txn<'_>, request: pb::ApplyJobRequest, tail: Option<v2::JobDefinition>) -> Outcome {
-    let change = apply::apply_definition(txn, request, tail)?;
+    apply::apply_definition(txn, request, tail).map(|change| reconciled(txn, change))
+}
+
+/// Draws the consequences of a change, and answers with it.
+fn reconciled(txn: &mut Txn<'_>, change: pb::JobChange) -> Reply {
     reconcile::run(txn);
-    Ok(Reply::JobChange(change))
+    Reply::JobChange(change)
 }
 
 /// Cancels a job. If it has ended already, the answer is the job as it is.
@@ -143,7 +154,10 @@ fn change(txn: &mut Txn<'_>, request: pb::ClientRequest) -> Outcome {
     let reply = match request.body {
         Some(Body::ApplyJob(it)) => Reply::JobChange(apply::apply(txn, it)?),
         Some(Body::ControlJob(it)) => Reply::JobChange(apply::control(txn, &it)?),
-        Some(Body::RunJob(it)) => Reply::JobChange(apply::run(txn, &it.id, &it.parameters)?),
+        Some(Body::RunJob(it)) => {
+            let inputs = runs::Inputs { parameters: &it.parameters, wall_ms: None };
+            Reply::JobChange(apply::run(txn, &it.id, inputs)?)
+        }
         Some(Body::Engine(it)) => Reply::Engine(engine::change(txn, it)?),
         Some(Body::ChangeRegistry(pb::ChangeRegistryRequest { change: Some(change), .. })) => {
             match change {

@@ -154,6 +154,7 @@ impl Facts<pb::Job> for JobFacts {
             shunned: Vec::new(),
             failed_stand_in: None,
             uncovered_from: None,
+            hold: None,
             extension: Extension::of(job.specification()),
         }
     }
@@ -163,6 +164,7 @@ impl Facts<pb::Job> for JobFacts {
         tail.failed_stand_in = self.failed_stand_in.as_deref().cloned();
         tail.uncovered_from = self.uncovered_from.map_or(0, |executor| executor.0);
         tail.shunned.extend(self.shunned.iter().map(|executor| executor.0));
+        tail.hold = self.hold.as_deref().cloned();
         tail
     }
 
@@ -174,6 +176,7 @@ impl Facts<pb::Job> for JobFacts {
             shunned,
             failed_stand_in,
             uncovered_from,
+            hold: tail.hold.clone().map(Arc::new),
             extension: self.extension.with_record_tail(tail),
             ..self
         }

@@ -1,13 +1,12 @@
 //! Jobs and tasks as the rules see them: the released messages, with typed facts beside them.
 
 use crate::{
-    command::definition_level,
-    level::IDENTITY_LEVEL,
+    command::needs_identity,
     state::records::Stored,
     types::{ClusterTime, Epoch, ExecutorId},
 };
 use core::{ops::Deref, time::Duration};
-use quorate_proto::{v1 as pb, v2, wire::Wire as _};
+use quorate_proto::{message, v1 as pb, v2, wire::Wire as _};
 use std::sync::{Arc, LazyLock};
 
 pub(crate) type Task = Stored<pb::Task, TaskFacts>;
@@ -71,6 +70,8 @@ pub struct JobFacts {
     pub(crate) failed_stand_in: Option<Arc<pb::Task>>,
     /// Of a system job: the executors from this one on may still lack their tasks.
     pub(crate) uncovered_from: Option<ExecutorId>,
+    /// Set while its rolling update leaves tasks on the previous version.
+    pub(crate) hold: Option<Arc<v2::UpdateHold>>,
     pub(crate) extension: Extension,
 }
 
@@ -126,6 +127,24 @@ impl<'a> SpecificationRef<'a> {
         self.extension.tail.as_deref()
     }
 
+    /// The tail without the options that only the masters read, so that those need no newer executor.
+    pub(crate) fn executor_tail(self) -> Option<v2::JobDefinition> {
+        let mut tail = self.tail()?.clone();
+        remove_canaries(&mut tail);
+        tail.steps.clear();
+        tail.expands_ports = false;
+        (tail != v2::JobDefinition::default()).then_some(tail)
+    }
+
+    /// The update policy of the tail, which has only the options from feature level 10 on.
+    pub(crate) fn newer_update(self) -> v2::UpdatePolicy {
+        self.tail().and_then(|tail| tail.update).unwrap_or_default()
+    }
+
+    pub(crate) fn expands_ports(self) -> bool {
+        self.tail().is_some_and(|tail| tail.expands_ports)
+    }
+
     /// The size of the specification with its tail.
     pub(crate) fn bytes(self) -> usize {
         self.released.encoded_len() + self.tail().map_or(0, v2::JobDefinition::encoded_len)
@@ -138,7 +157,7 @@ impl<'a> SpecificationRef<'a> {
 
     /// Whether the job has options that need executors with a durable identity.
     pub(crate) fn needs_identity(self) -> bool {
-        definition_level(Some(self.released), self.tail()) >= IDENTITY_LEVEL
+        self.tail().is_some_and(|tail| needs_identity(Some(self.released), tail))
     }
 
     pub(crate) fn starts_first(self) -> bool {
@@ -175,11 +194,24 @@ impl<'a> SpecificationRef<'a> {
     }
 }
 
+/// Takes the options about canaries out of a tail.
+pub(crate) fn remove_canaries(tail: &mut v2::JobDefinition) {
+    tail.update =
+        tail.update.filter(|it| it.start_first).map(|_| message!(v2::UpdatePolicy { start_first: true }));
+}
+
 impl Specification {
     pub(crate) fn new(released: pb::JobSpecification, tail: Option<v2::JobDefinition>) -> Self {
         let mut specification = Self::from(released);
         specification.facts.tail = tail.map(Arc::new);
         specification
+    }
+
+    /// Changes the tail. One that is empty afterwards is removed.
+    pub(crate) fn edit_tail(&mut self, change: impl FnOnce(&mut v2::JobDefinition)) {
+        let mut tail = self.facts.tail.take().map(Arc::unwrap_or_clone).unwrap_or_default();
+        change(&mut tail);
+        self.facts.tail = (tail != v2::JobDefinition::default()).then(|| Arc::new(tail));
     }
 
     pub(crate) const fn borrowed(&self) -> SpecificationRef<'_> {
@@ -206,6 +238,32 @@ impl Job {
 
     pub(crate) fn extension(&self) -> &pb::JobExtension {
         &self.facts.extension
+    }
+
+    pub(crate) fn hold(&self) -> Option<&v2::UpdateHold> {
+        self.facts.hold.as_deref()
+    }
+
+    /// The version on which a hold leaves the tasks that are not canaries.
+    pub(crate) fn held_version(&self) -> Option<u32> {
+        self.hold().and(self.progress().change()).map(|it| it.fallback).filter(|version| *version != 0)
+    }
+
+    /// The version of a task's next attempt.
+    pub(crate) fn next_version(&self, task: u32) -> u32 {
+        let is_canary = || self.hold().is_some_and(|hold| hold.canaries.binary_search(&task).is_ok());
+        self.held_version().filter(|_| !is_canary()).unwrap_or_else(|| self.progress().version)
+    }
+
+    /// Whether a rolling update replaces a task's attempt for its version. A hold leaves all earlier versions alone.
+    pub(crate) fn is_outdated(&self, task: &pb::Task) -> bool {
+        let current = self.progress().version;
+        (task.version == current) != (self.next_version(task.number) == current)
+    }
+
+    /// Whether the rolling update has nothing to do until another job is ready, or until its promotion.
+    pub(crate) fn is_update_waiting(&self) -> bool {
+        self.hold().is_some_and(v2::UpdateHold::is_waiting)
     }
 
     /// Gives the job a specification, and returns the one that it had.

@@ -41,7 +41,7 @@ impl Tables {
 
     pub(crate) fn why_unplaceable(&self, key: &TaskKey) -> Option<String> {
         self.jobs.job(&key.job).filter(|job| may_run(job))?;
-        let Some(demand) = self.jobs.demand(&key.job) else {
+        let Some(demand) = self.jobs.next_demand(key) else {
             // A submitted job needs only slots.
             let slots = self.jobs.need(&key.job).slots;
             return self

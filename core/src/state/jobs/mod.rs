@@ -1,7 +1,8 @@
 //! Jobs, their tasks, and the executors that run them.
 //!
-//! A job is either *submitted*, and then never changes, or *applied* from a job file, and then has versions, placement rules,
-//! dependencies and children. The modules are layers; each uses only those above it in this table.
+//! A job that is *applied* from a job file has versions, placement rules, dependencies and children. A *submitted* job has
+//! none of these, and becomes an applied job when a user changes it. The modules are layers; each uses only those above it
+//! in this table.
 //!
 //! | module | what it decides |
 //! |---|---|
@@ -12,7 +13,7 @@
 //! | `lifecycle` | single steps: create, assign, cancel, end, delete; holdovers, readiness and volumes |
 //! | `placement`, `job_types` | which executor gets a task; projects and registered types |
 //! | `preemption` | which tasks are stopped for others of higher priority |
-//! | `controller` | applied jobs: versions, rollouts, restarts, dependencies, runs, time limits, system jobs |
+//! | `controller` | applied jobs: versions, rollouts and their holds, restarts, retries, dependencies, runs, time limits, system jobs |
 //! | `fleet`, `engine` | what executors report and are to run; the calls of JobMasters |
 //! | `service_room` | the room that services get before other work |
 //! | `reconcile`, `discovery` | what follows from an entry: for tasks, and for the keys that say where they listen |
@@ -186,6 +187,7 @@ impl Feature for Tables {
             .or_else(|| controller::extension_blocker(self, level))
             .or_else(|| controller::tail_blocker(self, level))
             .or_else(|| controller::identity_blocker(self, level))
+            .or_else(|| controller::actions_blocker(self, level))
             .or_else(|| fleet::downgrade_blocker(self, level))
             .or_else(|| preemption::downgrade_blocker(self, level))
     }

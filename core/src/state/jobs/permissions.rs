@@ -59,6 +59,15 @@ pub(crate) fn authorize_command(
         LogCommand::ApplyJob { request, .. } => {
             may_apply_given(rights, &request.id, request.specification.as_ref())
         }
+        // A retry and a promotion start only what somebody was permitted to apply.
+        LogCommand::RetryJob { id } | LogCommand::PromoteJob { id } => rights.job(Write, id.as_str()),
+        LogCommand::RunJob { request } => may_run(
+            tables,
+            view,
+            rights,
+            &request.id,
+            !request.parameters.is_empty() || request.time.is_some(),
+        ),
         LogCommand::Jobs { request } => authorize_request(tables, view, rights, request.body.as_ref()?)?,
         _ => return None,
     })
@@ -77,10 +86,10 @@ fn authorize_request(
             may_apply(rights, &it.id, apply::rollback_target(tables, it).ok())
         }
         Request::ControlJob(it) if it.action() == pb::JobAction::Run => {
-            may_run(tables, view, rights, &it.id, &[])
+            may_run(tables, view, rights, &it.id, false)
         }
         Request::ControlJob(it) => rights.job(Write, &it.id),
-        Request::RunJob(it) => may_run(tables, view, rights, &it.id, &it.parameters),
+        Request::RunJob(it) => may_run(tables, view, rights, &it.id, !it.parameters.is_empty()),
         // A call of the engine needs the same rights whether it reads or writes.
         other => authorize_query(tables, view, rights, Query::from_v1(Some(other)))?,
     })
@@ -157,21 +166,15 @@ fn may_have_children(rights: &Rights<'_>, id: &str) -> Verdict {
     rights.keys(Write, &children, &prefix_end(&children))
 }
 
-/// Checks the rights to start a run. Parameters can change what it does with its secrets, and a batch job that runs again is a
+/// Checks the rights to start a run. Its inputs can change what it does with its secrets, and a batch job that runs again is a
 /// new job: both need what applying the job needs.
-fn may_run(
-    tables: &Tables,
-    view: &View<'_>,
-    rights: &Rights<'_>,
-    id: &str,
-    parameters: &[pb::Pair],
-) -> Verdict {
+fn may_run(tables: &Tables, view: &View<'_>, rights: &Rights<'_>, id: &str, has_inputs: bool) -> Verdict {
     rights.job(Write, id)?;
-    if !parameters.is_empty() {
+    if has_inputs {
         rights.job(Read, id)?;
     }
 
-    let is_new_work = |job: &&Job| !parameters.is_empty() || apply::is_plain_batch(job);
+    let is_new_work = |job: &&Job| has_inputs || apply::is_plain_batch(job);
     match find(tables, id).ok().map(|(_, job)| job).filter(is_new_work) {
         Some(job) if view.level >= EXTENDED_LEVEL => {
             may_have_children(rights, id).and_then(|()| may_apply(rights, id, Some(job.specification())))
@@ -253,6 +256,9 @@ pub(crate) fn audit(command: &LogCommand) -> Option<String> {
         }
         LogCommand::DrainExecutor { executor, .. } => format!("drain executor {executor}"),
         LogCommand::ApplyJob { request, .. } => format!("apply job {}", request.id),
+        LogCommand::RetryJob { id } => format!("retry job {id}"),
+        LogCommand::PromoteJob { id } => format!("promote job {id}"),
+        LogCommand::RunJob { request } => format!("run job {}", request.id),
         LogCommand::Jobs { request } => audit_request(request.body.as_ref()?)?,
         _ => return None,
     })

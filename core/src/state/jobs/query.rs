@@ -5,7 +5,7 @@ use super::{
     discovery,
     facts::Specification,
     fleet,
-    lifecycle::{job, progress::find, versions},
+    lifecycle::{adoption, job, progress::find, versions},
     placement::{explain, projects},
     preemption,
     states::missing,
@@ -137,7 +137,8 @@ impl Tables {
             if wanted.takes(job)
                 && let Some(status) = job::status(self, &id, view.index)
             {
-                let tail_bytes = job.specification().tail().map_or(0, Wire::encoded_len);
+                let tail_bytes = job.specification().tail().map_or(0, Wire::encoded_len)
+                    + job.hold().map_or(0, Wire::encoded_len);
                 if !page.takes_bytes(status.encoded_len() + tail_bytes) {
                     reply.more = true;
                     break;
@@ -203,15 +204,13 @@ impl Tables {
         }
 
         for (at, step) in wanted.options().steps.iter().enumerate() {
-            let own = family::derived(wanted.borrowed(), |options| {
-                family::take_resources(options, &step.resources);
-            });
-            let own = Demand::new(own.borrowed(), 0);
+            let own = Demand::new(family::of_step(wanted.borrowed(), step).borrowed(), 0);
             let found = step
                 .resources
                 .iter()
                 .flat_map(|it| explain::resource_warnings(self, &own, &it.name, it.amount));
-            warnings.extend(found.map(|text| format!("steps[{at}].{text}")));
+            let of_image = explain::image_warning(self, &own).filter(|_| !demand.has_image);
+            warnings.extend(found.chain(of_image).map(|text| format!("steps[{at}].{text}")));
         }
 
         for (at, pb::Secret { key, .. }) in
@@ -224,7 +223,8 @@ impl Tables {
             }
         }
 
-        let current = self.jobs.job(&id).map(|job| Box::new(job.specification().released.clone()));
+        let current = self.jobs.job(&id).map(|job| adoption::as_applied(job, view.level));
+        let current = current.map(|job| Box::new(job.specification().released.clone()));
         let with_seconds =
             wanted.options().schedule.as_ref().filter(|it| it.cron.split_whitespace().count() == 6);
         let seconds = with_seconds.map(|it| {

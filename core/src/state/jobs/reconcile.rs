@@ -1,7 +1,7 @@
 //! Draws the consequences of an entry: brings applied jobs closer to what was asked for, and places tasks.
 
 use super::{
-    controller::{dependencies, rollout, runs, stand_ins, system, time_limits},
+    controller::{dependencies, hold, rollout, runs, stand_ins, system, time_limits},
     engine,
     facts::{Job, Start},
     fleet::{absence, aside, lost, moving, shunning, shutdown},
@@ -75,6 +75,7 @@ pub(crate) fn reconcile_jobs(txn: &mut Txn<'_>) {
         time_limits::fail_if_overdue(txn, &id);
         if txn.tables().jobs.job(&id).is_some_and(|job| is_active(job)) {
             let is_done = dependencies::check_dependencies(txn, &id);
+            hold::reconcile(txn, &id);
             runs::forget_old(txn, &id);
             stand_ins::create(txn, &id);
             rollout::stop_surplus(txn, &id);
@@ -123,7 +124,8 @@ fn advance(txn: &mut Txn<'_>, id: &JobId) -> Option<u64> {
     let has_own_ports =
         txn.level() >= EXTENDED_LEVEL && tables.jobs.job(id).is_some_and(|it| it.options().first_port != 0);
     let has_volumes = tables.jobs.demand(id).is_some_and(|demand| !demand.volumes().is_empty());
-    let next_task = (has_own_ports || is_system || has_volumes)
+    let is_mixed = tables.jobs.job(id).is_some_and(|job| job.hold().is_some());
+    let next_task = (has_own_ports || is_system || has_volumes || is_mixed)
         .then(|| tables.scheduler.queue.next_of(id, txn.time))
         .flatten();
 

@@ -40,9 +40,13 @@ pub(crate) fn version(kept: &mut JobVersion) {
 }
 
 fn tail(extension: &mut Extension) {
-    if let Some(check) = extension.tail.as_mut().and_then(|tail| Arc::make_mut(tail).readiness.as_mut()) {
+    let Some(tail) = extension.tail.as_mut().map(Arc::make_mut) else { return };
+    if let Some(check) = &mut tail.readiness {
         command(&mut check.argv);
         redact(&mut check.http);
+    }
+    for container in tail.steps.iter_mut().flat_map(|step| &mut step.container) {
+        command(&mut container.entrypoint);
     }
 }
 

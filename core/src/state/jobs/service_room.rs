@@ -181,6 +181,7 @@ fn place_missing(txn: &mut Txn<'_>, id: &JobId, survey: &Survey, budget: &mut us
             left.into_iter().for_each(|executor| txn.mark_freed(executor));
             *budget -= 1;
         } else if !demand.is_system
+            && demand.mixed.is_none()
             && txn.tables().own_port(&key).is_none()
             && !placement::has_own_ties(txn.tables(), &key, &demand)
         {
@@ -206,7 +207,10 @@ fn wants(txn: &Txn<'_>, id: &JobId, survey: &Survey) -> Wants {
     }
 
     // A task that keeps failing in its room looks for other room, and so does one that is to be moved.
-    let is_within_quota = projects::exceeded(tables, demand).is_none();
+    let is_within_quota = [demand]
+        .into_iter()
+        .chain(tables.jobs.held_demand(demand))
+        .any(|it| projects::exceeded(tables, it).is_none());
     let seekers = survey.missing(tables, id).filter(|key| match tables.jobs.reservations.get(key) {
         Some(own) => own.is_backoff() && placement::excluded(tables, key).contains(&ExecutorId(own.executor)),
         None => is_within_quota,
@@ -214,6 +218,7 @@ fn wants(txn: &Txn<'_>, id: &JobId, survey: &Survey) -> Wants {
     let most = if demand.is_system || !demand.volumes().is_empty() { CLAIMED_EXECUTORS } else { 1 };
 
     for key in seekers.chain(survey.moves.get(id).cloned()).take(most) {
+        let demand = tables.jobs.next_demand(&key).unwrap_or(demand);
         for host in prospects(tables, demand, &key, survey) {
             // Where tasks can start, one claim after the other is redeemed.
             let tasks = if search::mismatch(demand, host).is_none() { 1 } else { tables.missing(id).count() };
@@ -275,8 +280,9 @@ fn grown(tables: &Tables, id: &JobId, executor: ExecutorId, want: Want) -> Optio
     let project = earlier.map(|it| it.rules.project.clone()).unwrap_or_default();
 
     // A version that can never start here must not keep more than the last one has had.
-    let may_fit = earlier.is_none() || room::eventual(tables, id, demand, host) > 0;
-    let versions = Vec::from_iter(earlier.into_iter().chain(may_fit.then_some(demand)));
+    let kept = earlier.or(tables.jobs.held_demand(demand));
+    let may_fit = kept.is_none() || room::eventual(tables, id, demand, host) > 0;
+    let versions = Vec::from_iter(kept.into_iter().chain(may_fit.then_some(demand)));
 
     let share = |name: &str| {
         let each = versions.iter().map(|it| it.amount(name)).max().unwrap_or(0);

@@ -7,6 +7,7 @@ use super::{
 };
 use crate::types::{ExecutorId, JobId, TaskKey};
 use quorate_proto::{
+    message,
     v1::{self as pb, client_reply::Body},
     v2,
 };
@@ -18,11 +19,13 @@ impl Tables {
             Body::Job(status) => {
                 tail.jobs.extend(self.tail_in(status));
                 tail.health.extend(self.health_in(status));
+                tail.holds.extend(self.hold_in(status));
                 tail.failed_stand_in = self.failed_stand_in(status);
             }
             Body::ListJobs(list) => {
                 tail.jobs.extend(list.jobs.iter().filter_map(|it| self.tail_in(it)));
                 tail.health.extend(list.jobs.iter().filter_map(|it| self.health_in(it)));
+                tail.holds.extend(list.jobs.iter().filter_map(|it| self.hold_in(it)));
             }
             Body::ListExecutors(page) if !page.more => {
                 tail.lost.extend(self.fleet.lost.values().map(|lost| lost.as_ref().clone()));
@@ -75,7 +78,10 @@ impl Tables {
         debug_assert_eq!(task.epoch, attempt.epoch, "the attempt of task {key} is read from this state");
 
         let version = versions::get(self, &key.job, task.version)?;
-        let mut tail = version.tail()?.clone();
+        let mut tail = version.executor_tail()?;
+
+        let argv = tail.readiness.iter_mut().flat_map(|check| &mut check.argv);
+        argv.for_each(|text| self.expand_ports(&key, version, text));
 
         if let Some(check) = tail.readiness.as_mut().filter(|it| it.argv.is_empty() && it.port == 0) {
             let name = Some(check.port_name.as_str())
@@ -109,6 +115,11 @@ impl Tables {
 
     fn health_in(&self, status: &pb::JobStatus) -> Option<v2::ServiceHealth> {
         self.health(&JobId::parse(&status.job.as_ref()?.id)?)
+    }
+
+    fn hold_in(&self, status: &pb::JobStatus) -> Option<v2::JobHold> {
+        let job = self.jobs.job(&JobId::parse(&status.job.as_ref()?.id)?)?;
+        Some(message!(v2::JobHold { hold: Some(job.hold()?.clone()), job: job.id.clone() }))
     }
 
     fn job_tail(&self, id: &str) -> Option<v2::JobTail> {

@@ -55,7 +55,11 @@ pub(crate) fn explain(
             _ if view.level >= V2_LEVEL && is_held_back(tables, &key) => {
                 ("the last room is kept for the workers of the JobMasters that run".to_owned(), 0)
             }
-            _ if tables.jobs.demand(id).is_some_and(|it| it.is_system || has_own_ties(tables, &key, it)) => {
+            _ if tables
+                .jobs
+                .demand(id)
+                .is_some_and(|it| it.is_system || it.mixed.is_some() || has_own_ties(tables, &key, it)) =>
+            {
                 why_not_placed(tables, &key, time)
             }
             _ => room.get_or_insert_with(|| why_not_placed(tables, &key, time)).clone(),
@@ -107,6 +111,10 @@ fn why_uncovered(tables: &Tables, id: &JobId) -> Option<String> {
 /// Why a task waits for its job's id to be free.
 fn earlier_job(tables: &Tables, id: &JobId) -> String {
     let executor = tables.jobs.reservations.first_ending(id).map_or(0, |it| it.executor);
+    let is_own = |it: &pb::Reservation| tables.jobs.job(id).is_some_and(|job| job.created_index <= it.epoch);
+    if tables.jobs.reservations.first_ending(id).is_some_and(is_own) {
+        return format!("an attempt from before the retry may still run on executor {executor}");
+    }
     format!("a task of an earlier job {id} may still run on executor {executor}")
 }
 
@@ -127,7 +135,7 @@ fn why_delayed(task: &pb::Task) -> String {
 /// Why a task that may run now is not placed, and in how many milliseconds that may change by itself; 0 = unknown.
 fn why_not_placed(tables: &Tables, key: &TaskKey, time: ClusterTime) -> (String, u64) {
     let id = &key.job;
-    if let Some((job, demand)) = tables.jobs.job(id).zip(tables.jobs.demand(id)) {
+    if let Some((job, demand)) = tables.jobs.job(id).zip(tables.jobs.next_demand(key)) {
         let restored_ms = tables.scheduler.cursor.not_before_ms.saturating_sub(time.0);
         return match job.progress() {
             pb::JobProgress { paused: true, .. } => ("the job is paused".to_owned(), 0),

@@ -283,6 +283,12 @@ impl State {
         self.tables.jobs.version_tail(id, version)
     }
 
+    /// The hold on a job's rolling update, if that leaves tasks on the previous version.
+    #[must_use]
+    pub fn update_hold(&self, id: &JobId) -> Option<&v2::UpdateHold> {
+        self.tables.jobs.jobs.job(id)?.hold()
+    }
+
     /// The tail with which a task's current attempt starts.
     pub(crate) fn attempt_tail(&self, attempt: &pb::AttemptKey) -> Option<v2::JobDefinition> {
         self.tables.jobs.attempt_tail(attempt)

@@ -16,6 +16,7 @@ mod feeds;
 mod fleet;
 mod golden;
 mod inherit;
+mod job_actions;
 mod jobs;
 mod keys;
 mod keyvalue;

@@ -123,10 +123,33 @@ function rollBack(job, progress, versions) {
   });
 }
 
-/** The actions that an applied job allows in its state. @param {Job} job @param {number[]} versions those that it keeps */
-export function controls(job, versions) {
-  const { id, progress } = job;
-  if (!progress || !may("write", thing("jobs", id))) return [];
+/** A submitted job has no progress until a user first changes it. @type {Progress} */
+const NO_PROGRESS = { version: 0, previous: 0, paused: false, awaits: [], parent: "" };
+
+/** Whether a job's canaries can be promoted. @param {Job} job */
+const hasHealthyCanaries = ({ hold }) => hold !== undefined && hold.healthy_since_ms !== "0";
+
+/** The canaries of a rolling update, and what they wait for. @param {Job} job */
+function canaries(job) {
+  const tasks = job.hold?.canaries ?? [];
+  const promotion = Number(job.definition.update?.promote_after_ms) > 0 ? "promoted automatically" : "waiting for promotion";
+  const state = hasHealthyCanaries(job) ? `healthy, ${promotion}` : "not healthy yet";
+  return tasks.length > 0 && `${tasks.length === 1 ? "task" : "tasks"} ${tasks.join(", ")}: ${state}`;
+}
+
+/** The actions that a job allows in its state. @param {Job} job @param {number[]} versions those that it keeps @param {Job} [parent] */
+export function controls(job, versions, parent) {
+  const { id, definition } = job;
+  const progress = job.progress ?? NO_PROGRESS;
+  if (!may("write", thing("jobs", id))) return [];
+
+  /** @param {string} label @param {string} effect @param {string} done */
+  const act = (label, effect, done) => action({
+    label,
+    question: `${label} job ${id}?`,
+    effect,
+    run: async () => `Job ${(await call(`/v2/job-actions/${label.toLowerCase()}`, { id })).id} ${done}.`,
+  });
 
   /** @param {string} label @param {string} name of the JobAction @param {string} effect @param {string} done */
   const control = (label, name, effect, done) => action({
@@ -140,11 +163,15 @@ export function controls(job, versions) {
   const isBatch = !isService(job.definition);
   const isHeld = ["paused", "halted"].includes(state);
   const mayRun = progress.cursor ? isActive(job) : isBatch && !progress.parent && !isActive(job) && state !== "canceling" && mayApply(job);
+  const isWhole = !progress.parent || Boolean(parent?.definition.schedule);
+  const mayRetry = isBatch && isWhole && !definition.schedule && !definition.engine && ["failed", "canceled"].includes(state);
   const whilePaused = progress.cursor
     ? "No new runs start until you resume the job. Runs in progress continue."
     : "All tasks are stopped until you resume the job.";
 
   return [
+    mayRetry && act("Retry", "The failed and canceled tasks and steps run again. Finished work is kept.", "is retried"),
+    state === "rolling" && hasHealthyCanaries(job) && act("Promote", "The new version replaces the remaining tasks.", "is promoted"),
     mayRun && control("Run", "RUN", "A new run starts now, as a separate job.", "created"),
     isActive(job) && !isBatch && !isHeld && control("Restart", "RESTART", "The job's tasks are replaced in a rolling restart.", "is restarting"),
     isActive(job) && mayApply(job) && rollBack(job, progress, versions),
@@ -266,7 +293,8 @@ export class Details {
       Version: `${progress.version}${versions.length > 0 ? `; other retained versions: ${versions.join(", ")}` : ""}`,
       Rollout: rolloutGauge(status, progress, tasks),
       "Parent job": progress.parent && linkToJob(progress.parent),
-      "Waiting for": progress.awaits.join(", "),
+      Canaries: canaries(job),
+      "Waiting for": (job.hold ?? progress).awaits.join(", "),
       "Next run": nextRun(job),
     };
   }

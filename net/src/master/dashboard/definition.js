@@ -12,7 +12,8 @@ import { code, number, word } from "./dom.js";
  *   secrets: {key: string}[], slots_per_task: number, resources: Amount[], project: string,
  *   placement?: {required: Selector[], preferred: Selector[]}, ports: {name: string}[], first_port: number, publish: {key: string}[],
  *   time_limit_ms: string, task_time_limit_ms: string, after: string[], schedule?: {cron: string, time_zone: string},
- *   engine?: {type: string}, update?: {start_first: boolean}, disconnect?: {replace_after_ms: string},
+ *   engine?: {type: string}, update?: {start_first: boolean, canaries: number, promote_after_ms: string},
+ *   disconnect?: {replace_after_ms: string},
  *   fail_if_interrupted: boolean, readiness?: Check, volumes: {name: string}[], abandon_volumes_after_ms: string}} Definition
  */
 
@@ -59,6 +60,8 @@ export const options = (definition) => ({
   Constraints: conditions(definition.placement?.required),
   Preferences: conditions(definition.placement?.preferred),
   "Update order": definition.update?.start_first && "start first",
+  "Canaries per update": Boolean(definition.update?.canaries) && String(definition.update?.canaries),
+  "Promote after": definition.update && exactly(definition.update.promote_after_ms),
   "Replace after disconnect": definition.disconnect && exactly(definition.disconnect.replace_after_ms),
   "On interruption": definition.fail_if_interrupted && "fail",
   "Readiness check": definition.readiness && code(command(definition.readiness) || definition.readiness.http || "TCP"),

@@ -5,7 +5,7 @@ import { size } from "./dom.js";
 /** Replaces the names that differ by more than a unit. @type {[RegExp, string][]} */
 const KEYS = [
   [/\bargv$/, "command"],
-  [/^container\./, ""],
+  [/(^|\.)container\.(?=\w)/, "$1"],
   [/^working_directory$/, "directory"],
   [/^slots_per_task$/, "slots"],
   [/^(ports\[.*\])\.number$/, "$1.host"],
@@ -39,6 +39,6 @@ export function asInFile([path, text]) {
   if (key.endsWith("_ms")) return [key.slice(0, -"_ms".length), exactDuration(text)];
   if (key.endsWith("_bytes")) return [key.slice(0, -"_bytes".length), `${size(text)} (${text})`];
 
-  const isEnum = /^(type|pull|schedule\.overlap|placement\..*\.comparison)$/.test(key) && !path.startsWith("engine.");
+  const isEnum = /^(type|(steps\[.*\]\.)?pull|schedule\.overlap|placement\..*\.comparison)$/.test(key) && !path.startsWith("engine.");
   return [key, isEnum ? text.replace(/^(JOB_TYPE|PULL_POLICY|OVERLAP|COMPARISON)_/, "").toLowerCase().replace("_", " ") : text];
 }

@@ -21,7 +21,8 @@ import { Versions } from "./versions.js";
 /**
  * @typedef {{id: string, state: string, created_wall_ms: string, ended_wall_ms: string, message: string, created_index: string,
  *   progress?: Progress}} JobRecord
- * @typedef {JobRecord & {definition: Definition, rollout: string, missed_run: string, health?: {health: string},
+ * @typedef {{awaits: string[], canaries: number[], healthy_since_ms: string}} Hold
+ * @typedef {JobRecord & {definition: Definition, rollout: string, missed_run: string, hold?: Hold, health?: {health: string},
  *   usage: TaskUsage[]}} Job
  * @typedef {{number: number, state: string, epoch: string, executor: string, failures_total: number, last_end: string, last_code: number,
  *   last_message: string, last_executor: string, since_wall_ms: string, starts: number, version: number, stopping: string,
@@ -45,8 +46,8 @@ const HEALTHS = ["healthy", "degraded", "down"];
 const RARE_STATES = ["waiting", "scheduled", "rolling", "paused", "halted", "failing"];
 
 /** A job's status, with all else that is known of the job in its record. @param {Reply} reply @returns {Status} */
-const statusOf = ({ definition, rollout, missed_run, health, usage, status }) =>
-  ({ ...status, job: { ...status.job, definition, rollout, missed_run, health, usage } });
+const statusOf = ({ definition, rollout, missed_run, hold, health, usage, status }) =>
+  ({ ...status, job: { ...status.job, definition, rollout, missed_run, hold, health, usage } });
 
 /** @param {Job} job */
 const healthOf = ({ health }) => health?.health.replace("HEALTH_", "").toLowerCase() ?? "";
@@ -442,7 +443,7 @@ export function jobView(id) {
       void output.update(tasks.find(isChosen) ?? (await readPage(chosen, 1)).tasks.find(isChosen));
     },
     head: () => heading(`Job ${id}`, search("Search tasks and events"),
-      status && buttons([...controls(status.job, details.versions), cancelOrDelete(status.job, parent)])),
+      status && buttons([...controls(status.job, details.versions, parent?.job), cancelOrDelete(status.job, parent)])),
     body() {
       const { job } = status;
       return [

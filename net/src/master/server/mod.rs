@@ -576,6 +576,7 @@ fn services(api: Api) -> Routes {
         )
         .add_service(v2::participants_server::ParticipantsServer::new(api.clone()))
         .add_service(v2::query_nodes_server::QueryNodesServer::new(api.clone()))
+        .add_service(v2::job_actions_server::JobActionsServer::new(api.clone()))
         .add_service(v2::volumes_server::VolumesServer::new(api.clone()))
         .add_service(v2::application_server::ApplicationServer::new(api.clone()))
         .add_service(v2::backups_server::BackupsServer::new(api.clone()))

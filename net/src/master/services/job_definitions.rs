@@ -1,11 +1,13 @@
-//! The services `quorate.v2.Jobs`, in which a job has only ordinary fields, `Fleet` and `Volumes`.
+//! The services `quorate.v2.Jobs`, in which a job has only ordinary fields, `JobActions`, `Fleet` and `Volumes`.
 //! Each reply is one of `quorate.v1` joined with its tail.
 
 use super::{Api, unary};
 use crate::master::messages::Asked;
 use quorate_proto::{
     v1 as pb,
-    v2::{self, fleet_server::Fleet, jobs_server::Jobs, volumes_server::Volumes},
+    v2::{
+        self, fleet_server::Fleet, job_actions_server::JobActions, jobs_server::Jobs, volumes_server::Volumes,
+    },
 };
 use tonic::{Request, Response, Status};
 
@@ -80,6 +82,13 @@ impl Jobs for Api {
         let answer = self.answer_with_tail::<pb::ApplyJobRequest>(request.map(Asked::v2)).await?;
         Ok(answer.map(|(change, _)| change.into()))
     }
+}
+
+#[tonic::async_trait]
+impl JobActions for Api {
+    unary!(v2 retry, v2::RetryJobRequest);
+    unary!(v2 promote, v2::PromoteJobRequest);
+    unary!(v2 run, v2::RunJobRequest);
 }
 
 #[tonic::async_trait]

@@ -3,6 +3,7 @@
 
 use crate::judge::{Judge, Promise};
 use quorate_core::{
+    limits::JOB_EVENTS,
     state::{RecordId, State},
     types::{ExecutorId, JobId},
 };
@@ -29,13 +30,16 @@ pub(super) fn check(judge: &mut Judge<'_>, state: &State, touched: &[RecordId]) 
     };
 
     let mut errors = Vec::from_iter(wrong_count(&status));
+    // A submitted job may be older than the feature level that has histories. Its first event is then a user's change.
+    let is_older = job.events.len() < JOB_EVENTS && job.events.first().is_some_and(|it| it.text != "created");
+    let has_history = job.progress.is_some() && !is_older;
+
     for task in &status.tasks {
         errors.extend(wrong_reason(state, job, task, &status.waiting));
-        // A submitted job may be older than the feature level that has histories.
-        errors.extend(job.progress.as_ref().and_then(|_| wrong_attempts(task)));
+        errors.extend(has_history.then(|| wrong_attempts(task)).flatten());
     }
     if job.progress.is_some() {
-        errors.extend(wrong_events(state, job));
+        errors.extend(has_history.then(|| wrong_events(state, job)).flatten());
         errors.extend(wrong_plan(state, id, job, &status.tasks));
     }
     judge.check(Promise::ExplanationTrue, errors.is_empty(), || format!("job {id}: {}", errors.join("; ")));
@@ -79,7 +83,7 @@ fn wrong_reason(
         let is_unready = state.readiness_failure(task).is_some() && !state.is_cut_off(executor);
         task.not_before_ms == 0 && if is_unready { says("not ready") } else { given.is_none() || may_wait }
     } else if task.not_before_ms == u64::MAX {
-        says("earlier job")
+        says("earlier job") || says("before the retry")
     } else if task.not_before_ms > state.time().0 {
         given.is_some_and(|it| it.next_ms == task.not_before_ms - state.time().0)
     } else if job.progress.is_none() {
@@ -112,11 +116,11 @@ fn wrong_attempts(task: &pb::Task) -> Option<String> {
         .then(|| format!("task {} is {:?}, with the history {:?}", task.number, task.state(), task.attempts))
 }
 
-/// The events of a job name each of its states once, and a job runs as soon as one of its children does.
+/// The events of a job name each of its states once until it is retried, and a job runs as soon as one of its children does.
 fn wrong_events(state: &State, job: &pb::Job) -> Option<String> {
     let count = |text: &str| job.events.iter().filter(|event| event.text == text).count();
     let last = job.events.iter().rev().find_map(|event| match event.text.as_str() {
-        "created" => Some(JobState::Created),
+        "created" | "retried" => Some(JobState::Created),
         "running" => Some(JobState::Running),
         "finished" => Some(JobState::Finished),
         "canceled" => Some(JobState::Canceled),
@@ -130,7 +134,7 @@ fn wrong_events(state: &State, job: &pb::Job) -> Option<String> {
     // Old events make way for new ones.
     let is_right = last.map_or(job.events.len() > 1, |last| last == job.state())
         && count("created") <= 1
-        && count("running") <= 1;
+        && count("running") <= 1 + count("retried");
     (!is_right || is_ahead_of_parent)
         .then(|| format!("it is {:?}, with the events {:?}", job.state(), job.events))
 }

@@ -41,8 +41,7 @@ impl Job {
         // Its capacity may be needed for the replacement, and its quota or its ports may have been given away.
         let may_be_in_the_way = task.state == TaskState::Pending
             && (is_replaced
-                || !file.project.is_empty()
-                || file.has_ports
+                || self.startable().any(|(_, file)| !file.project.is_empty() || file.has_ports)
                 || !attempt.file.volumes.is_empty());
         let is_overdue = judge.may_have_elapsed(since, Duration::from_millis(file.update.deadline_ms));
         (must_stop || may_be_in_the_way || (is_replaced && is_overdue), must_stop)

@@ -5,12 +5,14 @@
 mod attempt;
 mod continuity;
 mod drains;
+mod holds;
 mod outcomes;
 mod placement;
 mod readiness;
 mod readiness_checks;
 mod reruns;
 mod results;
+mod retries;
 mod rollouts;
 mod starts;
 mod stops;
@@ -27,6 +29,7 @@ use crate::{
 };
 use attempt::Attempt;
 use core::time::Duration;
+use holds::Conditions;
 use quorate_core::{
     level::{IDENTITY_LEVEL, SAFEGUARDS_LEVEL, UPDATED_DEADLINES_LEVEL, V2_LEVEL},
     types::{AttemptId, Epoch, ExecutorId, Index, JobId, TaskKey, Time},
@@ -111,6 +114,9 @@ struct Job {
     level: u32,
     /// At earlier levels, an update in progress ignores a new `update.deadline`.
     may_have_old_deadline: bool,
+    conditions: Conditions,
+    /// The log index of the last retry, or 0.
+    retried: Index,
 }
 
 #[derive(Clone)]
@@ -163,12 +169,19 @@ impl Job {
             has_predecessor,
             level,
             may_have_old_deadline: false,
+            conditions: Conditions::default(),
+            retried: Index(0),
         }
     }
 
     /// Whether the job's feature level protects stopping and failed tasks.
     const fn has_safeguards(&self) -> bool {
         self.level >= SAFEGUARDS_LEVEL
+    }
+
+    /// The log index from which attempts belong to the job as it runs now.
+    fn begun(&self) -> Index {
+        self.status.created.max(self.retried)
     }
 
     /// Whether the job has not ended, and is not being canceled.
@@ -280,6 +293,9 @@ impl Jobs {
                 None => deleted.push(id),
             }
         }
+        for (id, before) in &earlier {
+            self.follow_conditions(judge, id, before, (commit.request, commit.level));
+        }
         for (key, status) in commit.tasks {
             self.set_task(judge, fleet, key, status, (earlier.get(&key.job), commit.level));
             self.check_volumes_attached(judge, fleet, key);
@@ -290,6 +306,10 @@ impl Jobs {
         for (id, before) in &earlier {
             self.check_outcome(judge, id, before);
             self.check_rollout(judge, id, before, commit.request);
+            self.check_hold(judge, id, before, commit.request);
+        }
+        if let Some(Accepted::Retry { job }) = commit.request {
+            self.check_retried(judge, job);
         }
 
         self.note_stop_causes(judge, fleet);
@@ -315,6 +335,7 @@ impl Jobs {
             self.check_outcome_deadlines(judge, id, job);
             self.check_rollout_deadlines(judge, fleet, id, job);
             self.check_next_run(judge, id, job);
+            self.check_hold_deadlines(judge, id, job);
         }
         self.check_placement_deadlines(judge, fleet);
         self.check_drain_deadlines(judge, fleet);
@@ -341,6 +362,7 @@ impl Jobs {
                     job.end_backoffs(job.level >= V2_LEVEL);
                 }
             }
+            Accepted::Retry { job } => self.reopen(judge, index, job),
             Accepted::Write { key } => {
                 let is_written = |secret: &String| key.is_none_or(|key| key == secret.as_bytes());
                 for job in
@@ -487,7 +509,7 @@ impl Jobs {
 
         let Some(id) = new_epoch.map(|epoch| AttemptId { task: key.clone(), epoch }) else { return };
         if old_epoch != new_epoch && self.attempts[&id].assigned_at == judge.now {
-            self.check_new_dependencies(judge, &id);
+            self.check_start_version(judge, &id);
             self.check_rerun(judge, fleet, &id);
         }
         readiness::check_status(judge, &id, &self.attempts[&id], status);

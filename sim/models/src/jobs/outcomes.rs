@@ -33,7 +33,7 @@ impl Jobs {
                 });
                 before.state == JobState::Canceling || self.may_be_canceled(job)
             }
-            JobState::Unspecified | JobState::Created | JobState::Running => return,
+            JobState::Unspecified | JobState::Created | JobState::Running => job.ended.is_none(),
         };
         let may_be_timeout = state == JobState::Failed && self.time_limit(job).is_some();
         let promise = if may_be_timeout { Promise::TimeLimited } else { Promise::OutcomeJustified };
@@ -79,12 +79,15 @@ impl Jobs {
     fn may_await(&self, id: &JobId, job: &Job, other: &JobId) -> bool {
         let mut family = core::iter::successors(Some(job), |job| self.parent(job));
         let replaces = |job: &Job| job.versions.values().any(|file| file.schedule == Some(Overlap::Replace));
+        let names_it = |job: &Job| {
+            job.status.file.schedule.is_some() && job.versions.values().any(|file| file.after.contains(other))
+        };
         // `job run` starts a copy of a job at once.
         let is_copy = job.status.parent.is_none() && id.as_str().contains(".run-");
 
         job.status.file.after.contains(other)
             && !is_copy
-            && (!self.is_earlier_run(job, other) || family.any(replaces))
+            && (!self.is_earlier_run(job, other) || family.any(|job| replaces(job) || names_it(job)))
     }
 
     /// Whether `other` is a run of the schedule that `job` belongs to. A run waits for the one that it replaces.
@@ -140,7 +143,7 @@ impl Jobs {
         // The cluster chooses the timeout when it cancels a child by itself.
         let is_child = job.status.parent.is_some();
 
-        let own = self.open.range(super::attempts_of(id)).filter(|it| it.epoch.0 >= job.status.created.0);
+        let own = self.open.range(super::attempts_of(id)).filter(|it| it.epoch.0 >= job.begun().0);
         is_forced || is_child || own.map(|id| &self.attempts[id]).all(|it| it.was_lost || it.was_relaunched)
     }
 

@@ -83,8 +83,10 @@ impl Jobs {
                 let vacant = fleet.registrations().filter(|(executor, registration)| {
                     let there = occupants.get(executor).map_or(&[][..], Vec::as_slice);
                     fleet.calm_of(judge, *executor) <= judge.now
-                        && has_capacity(registration, there, &job.status.file)
-                        && self.suits(fleet, id, job, (*executor, registration))
+                        && job.startable().all(|version| {
+                            has_capacity(registration, there, version.1)
+                                && self.suits(fleet, (id, job), version, (*executor, registration))
+                        })
                 });
                 let since = |executor| job.vacancy.filter(|it| it.0 == executor).map_or(judge.now, |it| it.1);
                 let longest = vacant.map(|(executor, _)| (executor, since(executor))).min_by_key(|it| it.1);
@@ -128,14 +130,13 @@ impl Jobs {
     fn suits(
         &self,
         fleet: &Failover,
-        id: &JobId,
-        job: &Job,
+        (id, job): (&JobId, &Job),
+        (version, file): (u32, &JobFile),
         (executor, registration): (ExecutorId, &Registration),
     ) -> bool {
-        let file = &job.status.file;
         let matches = !file.is_applied
             || (registration.runs_applied_jobs && !file.has_constraints)
-            || job.suited.contains(&(job.status.version, executor));
+            || job.suited.contains(&(version, executor));
 
         // A job avoids an executor on which it has failed only as long as it has others.
         let is_only_choice = fleet.registrations().all(|(other, it)| other == executor || it.drain.is_some())

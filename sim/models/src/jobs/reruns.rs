@@ -12,7 +12,7 @@ impl Jobs {
     /// The earlier attempts of a batch task, the oldest first.
     fn earlier_attempts(&self, id: &AttemptId) -> impl Iterator<Item = (&AttemptId, &Attempt)> {
         let job = self.jobs.get(&id.task.job).filter(|job| !job.status.file.is_service);
-        let created = job.map_or(id.epoch.0, |job| job.status.created.0.min(id.epoch.0));
+        let created = job.map_or(id.epoch.0, |job| job.begun().0.min(id.epoch.0));
         self.attempts.range(AttemptId { task: id.task.clone(), epoch: Epoch(created) }..id.clone())
     }
 

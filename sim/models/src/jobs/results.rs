@@ -254,7 +254,9 @@ impl Ending<'_> {
 
 /// Only the end of an attempt, or another version, changes the failure count of a task.
 pub(super) fn check_count_kept(judge: &mut Judge<'_>, key: &TaskKey, before: TaskStatus, after: TaskStatus) {
-    let expected = if after.version == before.version { before.failures } else { 0 };
+    let is_retried =
+        matches!(before.state, TaskState::Failed | TaskState::Canceled) && after.state != before.state;
+    let expected = if after.version == before.version && !is_retried { before.failures } else { 0 };
     judge.check(Promise::Tries, after.failures == expected, || {
         format!("the failure count of task {key} goes from {} to {}", before.failures, after.failures)
     });

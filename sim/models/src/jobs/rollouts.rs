@@ -87,6 +87,7 @@ impl Jobs {
             let has_cause = job.has_failed_in_rollout
                 || judge.may_have_elapsed(self.last_progress(judge, id, job, before), deadline)
                 || before.file.has_image
+                || self.has_lost_dependency(before)
                 || job.may_have_old_deadline;
             judge.check(Promise::RollbackJustified, has_cause, || {
                 format!("version {version} of job {id} fails before its deadline, although none of its tasks has failed")
@@ -182,6 +183,9 @@ impl Jobs {
             if status.rollout == RolloutKind::Change && !file.update.halt_on_failure {
                 expect(masters, Duration::ZERO, "has a failed update, and is not rolled back");
             }
+            return;
+        }
+        if job.is_update_waiting() {
             return;
         }
         let deadline = Duration::from_millis(file.update.deadline_ms);

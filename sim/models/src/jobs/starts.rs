@@ -1,12 +1,8 @@
-//! A task is assigned only after its backoff and its dependencies.
+//! A task is assigned only after its backoff.
 
 use super::{Jobs, Retry};
-use crate::{
-    judge::{Judge, Promise},
-    known::KnownFault,
-};
-use quorate_core::types::{AttemptId, ExecutorId, JobId, Time};
-use quorate_proto::v2::RolloutKind;
+use crate::judge::{Judge, Promise};
+use quorate_core::types::{AttemptId, ExecutorId, Time};
 use std::collections::BTreeMap;
 
 pub(super) fn check_assignment(judge: &mut Judge<'_>, id: &AttemptId, retry: Option<Retry>) {
@@ -20,27 +16,6 @@ pub(super) fn check_assignment(judge: &mut Judge<'_>, id: &AttemptId, retry: Opt
 }
 
 impl Jobs {
-    /// A new version of a service waits for the batch jobs that it has added to its `after` list.
-    pub(super) fn check_new_dependencies(&self, judge: &mut Judge<'_>, id: &AttemptId) {
-        let attempt = &self.attempts[id];
-        let job = &self.jobs[&id.task.job];
-        let is_unfinished = |other: &&JobId| {
-            self.jobs.get(other).is_some_and(|other| {
-                !other.status.file.is_service
-                    && other.is_active()
-                    && other.created.latest <= job.reconfigured_at
-            })
-        };
-
-        let has_older_version = job.versions.range(..attempt.version).next().is_some();
-        if has_older_version && job.status.rollout == RolloutKind::Change {
-            let awaited = attempt.file.after.iter().find(is_unfinished);
-            judge.check_known(KnownFault::ChangeIgnoresAfter, awaited.is_none(), || {
-                format!("{id} of version {} is assigned before {awaited:?} has finished", attempt.version)
-            });
-        }
-    }
-
     /// An executor starts a limited number of tasks at once.
     pub(super) fn note_queued_attempts(&mut self, judge: &Judge<'_>) {
         let mut starting = BTreeMap::<ExecutorId, usize>::new();

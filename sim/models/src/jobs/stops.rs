@@ -40,7 +40,7 @@ impl Jobs {
             };
             attempt.may_stop |= is_extra
                 || attempt.was_replaced
-                || attempt.version != job.status.version
+                || job.is_outdated(id, attempt)
                 || id.epoch.0 <= job.restart_allowed.0
                 || (project.is_preemptible && preemptors.iter().any(outranks))
                 || registration.and_then(|it| it.drain).is_some_and(|it| it.may_evict(judge, attempt));
@@ -85,13 +85,14 @@ impl Jobs {
         let is_waiting = |job: &&Job| {
             job.should_run() && job.tasks.values().any(|task| task.status.state == TaskState::Pending)
         };
-        let files = self.jobs.values().filter(is_waiting).map(|job| &job.status.file);
+        let files =
+            self.jobs.values().filter(is_waiting).flat_map(|job| job.startable().map(|(_, file)| file));
         let rank = |file: &JobFile| Rank {
             project: file.project.clone(),
             project_priority: self.projects.get(&file.project).map_or(0, |project| project.priority),
             priority: file.priority,
         };
-        files.filter(|file| file.is_applied).map(|file| rank(file)).collect()
+        files.filter(|file| file.is_applied).map(rank).collect()
     }
 }
 

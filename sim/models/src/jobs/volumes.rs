@@ -166,11 +166,9 @@ impl Jobs {
         let job = self.jobs.get(&key.job);
         let changed =
             commit.jobs.iter().find(|(id, _)| **id == key.job).and_then(|(_, status)| status.as_ref());
-        let mut limits = job
-            .map(|job| &job.status)
-            .into_iter()
-            .chain(changed)
-            .filter_map(|it| it.file.abandon_volumes_after);
+        let files = job.into_iter().flat_map(|job| job.startable()).map(|(_, file)| file);
+        let mut limits =
+            files.chain(changed.map(|it| &*it.file)).filter_map(|file| file.abandon_volumes_after);
 
         let is_drained = fleet.registrations().any(|(_, it)| {
             it.machine == Some(machine) && it.drain.is_some_and(|drain| drain.mode != ExecutorDrain::Closed)
@@ -242,7 +240,8 @@ impl Jobs {
             self.volumes.listed.iter().filter(|(_, (status, _))| status.state == VolumeState::Attached)
         {
             let Some(job) = self.jobs.get(&key.job) else { continue };
-            let Some(limit) = job.status.file.abandon_volumes_after else { continue };
+            let limits = job.startable().map(|(_, file)| file.abandon_volumes_after);
+            let Some(Some(limit)) = limits.reduce(|one, other| Some(one?.max(other?))) else { continue };
             let Some((_, task)) = job.pending_tasks().find(|(number, _)| **number == key.number) else {
                 continue;
             };

@@ -2,8 +2,12 @@
 
 use super::{Cluster, is_running_service};
 use crate::story::Story;
-use quorate_core::types::{ClusterTime, ExecutorId, Time};
-use quorate_proto::v1::{self as pb, AttemptPhase, ExecutorDrain, TaskState};
+use quorate_core::types::{ClusterTime, ExecutorId, JobId, Time};
+use quorate_proto::{
+    message,
+    v1::{self as pb, AttemptPhase, ExecutorDrain, TaskState},
+    v2,
+};
 use std::time::Duration;
 
 /// How often that is looked at.
@@ -19,7 +23,7 @@ impl Cluster {
 
     /// Returns false if the cluster is still changing at `limit`.
     pub(super) fn run_to_rest(&mut self, limit: Time, progress: &impl Fn(Duration)) -> bool {
-        while self.is_changing(limit) {
+        while self.promote_canaries() || self.is_changing(limit) {
             if self.now.time >= limit {
                 return false;
             }
@@ -31,6 +35,27 @@ impl Cluster {
             progress(self.elapsed());
         }
         true
+    }
+
+    /// Stands in for the operator who promotes the healthy canaries of the applied files. Returns whether there were any.
+    fn promote_canaries(&mut self) -> bool {
+        let state = self.state();
+        let waits_for_operator = |(id, job): &(&JobId, &pb::Job)| {
+            let update = state.job_tail(id, job.progress().version).and_then(|tail| tail.update);
+            state.update_hold(id).is_some_and(|hold| hold.healthy_since_ms != 0)
+                && update.is_some_and(|it| it.promote_after_ms == 0)
+                && self.applied.contains_key(&job.id)
+        };
+        let due = Vec::from_iter(state.jobs().filter(waits_for_operator).map(|(id, _)| id.to_string()));
+
+        let mut has_promoted = false;
+        for id in due.into_iter().filter(|_| self.absences == 0).collect::<Vec<_>>() {
+            has_promoted |= self.ask_v2(message!(v2::PromoteJobRequest { id: id }).into()).is_ok();
+        }
+        if has_promoted {
+            self.busy_for(Duration::ZERO);
+        }
+        has_promoted
     }
 
     pub(super) fn is_changing(&self, limit: Time) -> bool {

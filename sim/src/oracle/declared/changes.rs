@@ -1,7 +1,7 @@
 //! Rolling changes, pauses and drains of jobs with options.
 
 use super::{
-    Memory, Step, is_active, job,
+    Memory, Step, is_active, job, next_version,
     preemption::is_preempted,
     system::{has_no_successor, most_available, size},
 };
@@ -110,9 +110,17 @@ fn check_pace(ledger: &mut Ledger, step: &Step<'_>, (id, job): (&JobId, &pb::Job
         .iter()
         .any(|it| !it.fetching.is_empty());
     let has_absent = online().any(|(_, task)| step.after.is_cut_off(ExecutorId(task.executor)));
-    let is_tied = |key: &TaskKey| has_drained_volume(step.after, key, version);
-    let is_current = |task: &pb::Task| task.version == version && task.epoch >= memory.restarted_at;
+    let wanted = |number| next_version(step.after, id, number);
+    let is_tied = |key: &TaskKey| has_drained_volume(step.after, key, wanted(key.number));
+    let is_current = |task: &pb::Task| {
+        (task.version == version) == (wanted(task.number) == version) && task.epoch >= memory.restarted_at
+    };
+    let is_held = step.after.update_hold(id).is_some();
     let must_keep_all = is_fetching
+        || (is_held && online().all(|(_, task)| is_current(task)))
+        // A restart waits for the tasks that it has started in the previous version.
+        || (is_held && memory.restarted_at != 0 && online().any(|(_, it)| !is_proven(step.after, job, it)))
+        || (is_held && online().all(|(_, it)| is_current(it) || has_no_successor(step.after, job, it)))
         || has_absent
         || online().all(|(_, task)| has_no_successor(step.after, job, task))
         || (online().any(|(key, _)| is_tied(key))
@@ -310,7 +318,7 @@ pub(super) fn check_moves(ledger: &mut Ledger, step: &Step<'_>) {
 }
 
 fn may_stay_with_volumes(state: &State, key: &TaskKey) -> bool {
-    let tail = state.job(&key.job).and_then(|job| state.job_tail(&key.job, job.progress().version));
+    let tail = state.job_tail(&key.job, next_version(state, &key.job, key.number));
     tail.is_some_and(|tail| !tail.volumes.is_empty() && tail.abandon_volumes_after_ms == 0)
 }
 

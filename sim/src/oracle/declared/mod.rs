@@ -78,7 +78,14 @@ impl Step<'_> {
 
 /// Whether a client asks for a change of a job with options, or of the registry.
 pub(super) const fn is_job_request(command: &LogCommand) -> bool {
-    matches!(command, LogCommand::Jobs { .. } | LogCommand::ApplyJob { .. })
+    matches!(
+        command,
+        LogCommand::Jobs { .. }
+            | LogCommand::ApplyJob { .. }
+            | LogCommand::RetryJob { .. }
+            | LogCommand::PromoteJob { .. }
+            | LogCommand::RunJob { .. }
+    )
 }
 
 /// Whether an entry with this command also does the work that is due.
@@ -107,6 +114,13 @@ fn is_active(job: &pb::Job) -> bool {
 
 fn job<'a>(state: &'a State, id: &str) -> Option<&'a pb::Job> {
     state.job(&JobId::parse(id)?)
+}
+
+/// The version in which a task starts next. The jobs model checks that the hold is right.
+fn next_version(state: &State, id: &JobId, number: u32) -> u32 {
+    let Some(progress) = state.job(id).map(pb::Job::progress) else { return 0 };
+    let is_held_back = state.update_hold(id).is_some_and(|hold| !hold.canaries.contains(&number));
+    progress.change().filter(|_| is_held_back).map_or(progress.version, |change| change.fallback)
 }
 
 /// Whether an entry has placed as many tasks, or woken as many jobs, as one entry may.
@@ -192,8 +206,10 @@ impl Declared {
 
         self.jobs.retain(|id, _| after.job(id).is_some());
         for (id, job) in after.jobs().filter(|(_, job)| job.progress.is_some()) {
+            // The tasks of a submitted job may have begun before an update gave it a dependency.
+            let has_begun = || step.before.tasks(id).any(|(_, task)| task.epoch != 0);
             let new = || Memory {
-                unreached: job.options().after.iter().cloned().collect(),
+                unreached: job.options().after.iter().filter(|_| !has_begun()).cloned().collect(),
                 good: 1,
                 ..Memory::default()
             };

@@ -1,11 +1,11 @@
 //! Where tasks with options may go, by trying every executor.
 
-use super::{Step, is_active, keeps_system_tasks};
+use super::{Step, is_active, keeps_system_tasks, next_version};
 use crate::{
     metrics::situation::Situation,
     oracle::{
         Invariant, Ledger,
-        definitions::{absent, needs_identity},
+        definitions::{absent, for_executors, needs_identity},
         pages::{NO_TASK, kept_room, records, reservations, service_claims},
         reading::record,
     },
@@ -45,12 +45,13 @@ pub(super) fn reserved<'a>(reservations: impl Iterator<Item = &'a pb::Reservatio
 }
 
 impl<'a> Contender<'a> {
-    /// A task that waits, and so asks for what the current version of its job does.
+    /// A task that waits, and so asks for what its next version does.
     pub(super) fn waiting(state: &'a State, key: &TaskKey, reserved: &'a [pb::Reservation]) -> Option<Self> {
         let job = state.job(&key.job)?;
         let (key, task) = state.tasks(&key.job).find(|(it, task)| *it == key && task.executor == 0)?;
-        let specification = Cow::Borrowed(job.specification());
-        let tail = state.job_tail(&key.job, job.progress().version);
+        let version = next_version(state, &key.job, key.number);
+        let (specification, tail) =
+            (specification_of(state, key, job, version), state.job_tail(&key.job, version));
         Some(Self { key, task, job, specification, tail, state, reserved, ports: ports(state) })
     }
 
@@ -73,8 +74,14 @@ impl<'a> Contender<'a> {
         (self.project(state).priority, self.rules().priority)
     }
 
+    /// All tasks of a job wait with the priority of its current version, also those that a hold leaves on another.
     fn rank(&self, state: &State) -> (bool, (i32, i32)) {
-        (self.specification.is_system() && !state.task_facts(self.key).was_preempted, self.priority(state))
+        let current = Self {
+            specification: Cow::Borrowed(self.job.specification()),
+            ports: Rc::clone(&self.ports),
+            ..*self
+        };
+        (self.specification.is_system() && !state.task_facts(self.key).was_preempted, current.priority(state))
     }
 
     /// Whether this is a JobMaster beside others, after which no executor would have lasting room for a worker.
@@ -225,7 +232,7 @@ pub(super) fn suits_tail(
     (specification, tail): (&pb::JobSpecification, Option<&v2::JobDefinition>),
     executor: &pb::Executor,
 ) -> bool {
-    let Some(tail) = tail else { return true };
+    let Some(tail) = &tail.and_then(for_executors) else { return true };
     let has_identity = state.executor_identity(ExecutorId(executor.id)).is_some();
     let mut forbidden = tail.placement.iter().flat_map(|placement| absent(&placement.required));
 
@@ -255,19 +262,24 @@ fn missed(task: &Contender<'_>, executor: &pb::Executor) -> Vec<bool> {
     missed
 }
 
+fn specification_of<'a>(
+    state: &State,
+    key: &TaskKey,
+    job: &'a pb::Job,
+    version: u32,
+) -> Cow<'a, pb::JobSpecification> {
+    if version == job.progress().version {
+        return Cow::Borrowed(job.specification());
+    }
+    let replaced = record::<pb::JobVersion>(state, &RecordId::JobVersion((key.job.clone(), version)));
+    Cow::Owned(replaced.and_then(|it| it.specification).unwrap_or_default())
+}
+
 pub(super) fn held<'a>(state: &'a State, reserved: &'a [pb::Reservation]) -> Vec<Contender<'a>> {
     let ports = ports(state);
     let tasks = state.jobs().flat_map(|(id, job)| state.tasks(id).map(move |(key, task)| (key, task, job)));
     let tasks = tasks.filter(|(_, task, _)| task.executor != 0).map(|(key, task, job)| {
-        let replaced = || {
-            record::<pb::JobVersion>(state, &RecordId::JobVersion((key.job.clone(), task.version)))?
-                .specification
-        };
-        let specification = if task.version == job.progress().version {
-            Cow::Borrowed(job.specification())
-        } else {
-            Cow::Owned(replaced().unwrap_or_default())
-        };
+        let specification = specification_of(state, key, job, task.version);
         let tail = state.job_tail(&key.job, task.version);
         Contender { key, task, job, specification, tail, state, reserved, ports: Rc::clone(&ports) }
     });
@@ -293,6 +305,7 @@ pub(super) fn waiting<'a>(
         // The tasks of a job are alike, unless each has a port or an executor of its own.
         let are_alike = job.options().first_port == 0
             && !job.specification().is_system()
+            && state.update_hold(id).is_none()
             && state.job_tail(id, job.progress().version).is_none_or(|it| it.volumes.is_empty())
             && reserved.iter().all(|it| it.job != job.id);
         let count = if are_alike { 1 } else { usize::MAX };
@@ -344,12 +357,11 @@ pub(super) fn check(ledger: &mut Ledger, step: &Step<'_>) {
         let says =
             || step.says(format_args!("task {} with {:?} goes to {executor:?}", placed.key, placed.rules()));
         let others: Vec<_> = held.iter().filter(|it| it.key != placed.key).collect();
-        // Tasks of other jobs may have come after it in this entry.
-        let earlier: Vec<_> = others
-            .iter()
-            .copied()
-            .filter(|it| it.key.job == placed.key.job || !step.is_placed(it.key, it.task))
-            .collect();
+        // Tasks of other jobs or versions may have come after it in this entry.
+        let is_alike =
+            |it: &Contender<'_>| (&it.key.job, it.task.version) == (&placed.key.job, placed.task.version);
+        let earlier: Vec<_> =
+            others.iter().copied().filter(|it| is_alike(it) || !step.is_placed(it.key, it.task)).collect();
         // A drain lets a task come to its local resources.
         let is_pinned = placed.job.progress().executor != 0 && time < executor.drain_deadline_ms;
         let opened = pb::Executor { drain: if is_pinned { 0 } else { executor.drain }, ..executor.clone() };

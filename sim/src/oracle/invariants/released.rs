@@ -131,6 +131,8 @@ impl Invariant {
             Self::RequestEffective => Rule::AnswerCommitted,
             Self::RejectionJustified => Rule::ValidTaken,
             Self::SummaryTrue | Self::ExplanationTrue => Rule::ListTrue,
+            Self::CanariesKept => Rule::RollsGently,
+            Self::RetryComplete => Rule::FamilyKept,
             Self::AdmissionTrue | Self::RotationInStep => Rule::RightNeeded,
             Self::VersionJustified => Rule::RollsGently,
             Self::ExpiryJustified => Rule::DeathLast,

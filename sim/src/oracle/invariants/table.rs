@@ -346,6 +346,8 @@ invariants! {
     AdmissionTrue = "M5 a node joins only with a valid token, and renews only with its own key",
     RotationInStep = "M5 a CA rotation takes each step exactly when all nodes have taken the one before",
     VersionJustified = "M3 a service gets a new version exactly when its tasks have to be replaced",
+    CanariesKept = "M3 a new version runs only on its canaries until it is promoted, when they are healthy",
+    RetryComplete = "M3 a retry opens all failed and canceled tasks and steps",
     ResultKept = "M3 a task does not run again if its executor has returned with the result, or if its job forbids that",
     ServesOn = "M3 the end of a fault, or a shutdown, stops a serving task only when it is replaced",
     VolumeKept = "M3 a task returns to its volumes, whose data is deleted only on request",

@@ -96,6 +96,7 @@ pub(super) const FEATURES: &[Feature] = &[
     jobs("engines",               [ 30,  10], applied_jobs::engines).with(&["small-pieces", "short-leases", "failovers", "executor-failures"]),
     jobs("steady-service",        [ 30,  10], applied_jobs::steady_service).with(&["drains", "drains", "failovers"]),
     jobs("stateful-jobs",         [110, 120], applied_jobs::stateful_jobs).with(&["executor-restarts", "executor-failures", "drains"]),
+    jobs("releases",              [ 90,  90], applied_jobs::releases).with(&["submitted-jobs", "executor-failures", "drains", "pipelines"]),
     jobs("definitions",           [ 50, 100], applied_jobs::definitions).with(&["held-levels"]),
     workload("website",           [140,   0], website::website).owns(EXECUTORS).avoids(SLOWS | LEVELS | RECOVERY),
     workload("disconnected-site", [ 80,   0], website::disconnected_website).owns(EXECUTORS).avoids(SLOWS | LEVELS | RECOVERY),

@@ -1,15 +1,15 @@
-//! What users do to an applied job: apply a specification, pause and resume it, roll it back, start a run.
+//! What users do to an applied job: apply a specification, pause and resume it, roll it back, promote, retry or run it.
 
-use super::{family, restart, rollout, runs, system};
+use super::{dependencies, family, hold, restart, retry, rollout, runs, system};
 use crate::{
-    level::EXTENDED_LEVEL,
+    level::{EXTENDED_LEVEL, JOB_ACTIONS_LEVEL},
     refuse::{not_found, precondition},
     state::jobs::{
         compat,
         facts::{Specification, SpecificationRef},
         job_types,
         lifecycle::{
-            job,
+            adoption, job,
             progress::{self, edit, find},
             versions, volumes,
         },
@@ -67,32 +67,36 @@ pub(crate) fn apply_definition(
     }
 
     let wanted = Specification::new(request.specification.unwrap_or_default(), tail);
-    apply_specification(txn, &id, wanted, "applied")
+    apply_specification(txn, &id, wanted, Cause::Apply)
 }
 
 /// Pauses, resumes, rolls back, restarts or runs a job.
 pub(crate) fn control(txn: &mut Txn<'_>, request: &pb::ControlJobRequest) -> Changed {
     let tables = txn.tables();
     let (id, job) = find(tables, &request.id)?;
+    let job = adoption::as_applied(job, txn.level());
     // These two have refusals of their own for a batch job.
-    if request.action() != JobAction::Run && !(request.action() == JobAction::Restart && is_plain_batch(job))
+    if request.action() != JobAction::Run && !(request.action() == JobAction::Restart && is_plain_batch(&job))
     {
-        is_changeable(job)?;
+        is_changeable(&job)?;
     }
 
     let pb::JobProgress { version, paused, ref rollout, .. } = *job.progress();
     let is_halted = rollout.as_ref().is_some_and(|it| !it.failure.is_empty());
     match request.action() {
-        JobAction::Pause if !paused => family::pause(txn, &id, true),
+        JobAction::Pause if !paused => {
+            adoption::adopt(txn, &id);
+            family::pause(txn, &id, true);
+        }
         JobAction::Resume if paused || is_halted => family::pause(txn, &id, false),
         JobAction::Pause | JobAction::Resume | JobAction::Unspecified => {
             return Ok(change(&id, JobEffect::Unspecified, version));
         }
         JobAction::RollBack => {
-            let to = rollout::at_scale_of(job, rollback_target(tables, request)?);
-            return apply_specification(txn, &id, to, "asked to go back to");
+            let to = rollout::at_scale_of(&job, rollback_target(tables, request)?);
+            return apply_specification(txn, &id, to, Cause::Rollback);
         }
-        JobAction::Run => return run(txn, &request.id, &[]),
+        JobAction::Run => return run(txn, &request.id, runs::Inputs::default()),
         JobAction::Restart => {
             restart::ask(txn, &id)?;
             return Ok(change(&id, JobEffect::Rolling, version));
@@ -102,7 +106,7 @@ pub(crate) fn control(txn: &mut Txn<'_>, request: &pb::ControlJobRequest) -> Cha
 }
 
 /// Starts a run of a schedule, or of a batch job that has ended.
-pub(crate) fn run(txn: &mut Txn<'_>, id: &str, parameters: &[pb::Pair]) -> Changed {
+pub(crate) fn run(txn: &mut Txn<'_>, id: &str, inputs: runs::Inputs<'_>) -> Changed {
     let (id, job) = find(txn.tables(), id)?;
     let name = format!("run-{:x}", txn.index.0);
 
@@ -112,13 +116,23 @@ pub(crate) fn run(txn: &mut Txn<'_>, id: &str, parameters: &[pb::Pair]) -> Chang
                 "job {id} has no schedule, and has not ended: wait for that, or cancel it"
             )));
         }
-        return runs::repeat(txn, &id, &name, parameters).map(|run| change(&run, JobEffect::Created, 1));
+        return runs::repeat(txn, &id, &name, inputs).map(|run| change(&run, JobEffect::Created, 1));
     }
 
     is_changeable(job)?;
-    let run = runs::start(txn, &id, &name, parameters)?;
+    let run = runs::start(txn, &id, &name, inputs)?;
     edit(txn, &id, Some(format!("run {name} begins, as asked")), |_| {});
     Ok(change(&run, JobEffect::Created, 1))
+}
+
+/// Runs the failed and canceled parts of a batch job again.
+pub(crate) fn retry(txn: &mut Txn<'_>, id: &JobId) -> Changed {
+    retry::ask(txn, id).map(|()| change(id, JobEffect::Updated, 1))
+}
+
+/// Lets a rolling update go on beyond its canaries.
+pub(crate) fn promote(txn: &mut Txn<'_>, id: &JobId) -> Changed {
+    hold::promote(txn, id).map(|version| change(id, JobEffect::Rolling, version))
 }
 
 /// Whether a job is a batch job without a schedule.
@@ -126,32 +140,65 @@ pub(crate) fn is_plain_batch(job: &pb::Job) -> bool {
     job.specification().r#type() == JobType::Batch && job.options().schedule.is_none()
 }
 
-/// Carries out what [`decide`] decides. `verb` begins the text of the job's event.
-fn apply_specification(txn: &mut Txn<'_>, id: &JobId, mut wanted: Specification, verb: &str) -> Changed {
-    let change = decide(txn.tables(), txn.level(), id, &mut wanted, &[])?;
-    match txn.tables().jobs.job(id) {
-        None => family::create(txn, id, &wanted, None),
-        Some(_) if change.effect() == JobEffect::Unspecified => {}
-        Some(job) => {
-            let is_rescheduled = job.options().schedule != wanted.options().schedule;
-            let cursor = job
-                .progress()
-                .cursor
-                .map(|old| if is_rescheduled { progress::from_now(txn, Some(old)) } else { old });
-            let scaled = if job.specification().tasks == wanted.tasks {
-                String::new()
-            } else {
-                format!(" with {} tasks", wanted.tasks)
-            };
+/// Why a user gives a job a specification.
+#[derive(Clone, Copy, PartialEq)]
+enum Cause {
+    Apply,
+    /// The version has run before, and may be needed urgently. So it waits neither for other jobs nor for a promotion.
+    Rollback,
+}
 
-            edit(txn, id, None, |progress| {
-                progress.cursor = cursor;
-                progress.awaits.retain(|other| wanted.options().after.contains(other));
-            });
-            rollout::begin(txn, id, &change, wanted, format!("{verb} version {}{scaled}", change.version));
-        }
+/// Carries out what [`decide`] decides.
+fn apply_specification(txn: &mut Txn<'_>, id: &JobId, mut wanted: Specification, cause: Cause) -> Changed {
+    let change = decide(txn.tables(), txn.level(), id, &mut wanted, &[])?;
+    if txn.tables().jobs.job(id).is_none() {
+        family::create(txn, id, &wanted, None);
+    } else if change.effect() != JobEffect::Unspecified {
+        adoption::adopt(txn, id);
+        update(txn, id, &change, wanted, cause);
     }
     Ok(change)
+}
+
+/// Gives an existing job another specification.
+fn update(txn: &mut Txn<'_>, id: &JobId, change: &pb::JobChange, wanted: Specification, cause: Cause) {
+    let Some(job) = txn.tables().jobs.job(id) else { return };
+    let is_rescheduled = job.options().schedule != wanted.options().schedule;
+    let cursor = job
+        .progress()
+        .cursor
+        .map(|old| if is_rescheduled { progress::from_now(txn, Some(old)) } else { old });
+
+    let verb = if cause == Cause::Apply { "applied" } else { "asked to go back to" };
+    let mut event = format!("{verb} version {}", change.version);
+    if job.specification().tasks != wanted.tasks {
+        event = format!("{event} with {} tasks", wanted.tasks);
+    }
+
+    let may_wait = cause == Cause::Apply && txn.level() >= JOB_ACTIONS_LEVEL;
+    let is_added = |other: &&String| may_wait && !job.options().after.contains(other);
+    let added = Vec::from_iter(wanted.options().after.iter().filter(is_added).cloned());
+    // Nothing of the job runs that an update could keep running, so it waits as a first version does.
+    let waits_whole = change.effect() == JobEffect::Updated
+        && (change.version != job.progress().version || !has_begun(txn.tables(), id, job));
+
+    edit(txn, id, None, |progress| {
+        progress.cursor = cursor;
+        progress.awaits.retain(|other| wanted.options().after.contains(other));
+        progress.awaits.extend(added.iter().filter(|_| waits_whole).cloned());
+    });
+    rollout::begin(txn, id, change, wanted, event);
+
+    if change.effect() != JobEffect::Rolling {
+        hold::follow_after(txn, id, &added);
+    } else if may_wait {
+        hold::begin(txn, id);
+    }
+}
+
+/// Whether a task of a service has been placed.
+fn has_begun(tables: &Tables, id: &JobId, job: &pb::Job) -> bool {
+    job.progress().change().is_some() || tables.jobs.tasks(id, 0).any(|(_, task)| task.epoch != 0)
 }
 
 /// Decides what applying `wanted` would do to a job, without writing. Fills in the command of a registered job type.
@@ -169,8 +216,10 @@ pub(crate) fn decide(
     }
     projects::exists(tables, &wanted.options().placement().project)?;
 
-    let job = tables.jobs.job(id);
-    // A new dependency must exist already, so there can be no cycle.
+    let stored = tables.jobs.job(id);
+    let job = stored.map(|job| adoption::as_applied(job, level));
+    let job = job.as_deref();
+    // A new dependency must exist already, so a new job cannot close a cycle.
     let is_new = |other: &&String| {
         !coming.contains(other) && job.is_none_or(|job| !job.options().after.contains(other))
     };
@@ -181,6 +230,9 @@ pub(crate) fn decide(
             return Err(precondition(format!(
                 "after names {other}: a schedule never finishes; make both steps of one job"
             )));
+        }
+        if level >= JOB_ACTIONS_LEVEL && job.is_some() && dependencies::comes_after(tables, other, id) {
+            return Err(precondition(format!("after makes a cycle: {other} comes after {id}")));
         }
     }
 
@@ -196,7 +248,7 @@ pub(crate) fn decide(
     let current = job.specification();
     let version = job.progress().version;
     if current == wanted.borrowed() && (is_active(job) || job.state() == JobState::Finished) {
-        return Ok(change(id, JobEffect::Unspecified, version));
+        return Ok(change(id, JobEffect::Unspecified, stored.map_or(version, |it| it.progress().version)));
     }
 
     is_changeable(job)?;
@@ -222,14 +274,16 @@ pub(crate) fn decide(
     }
     job::has_room(tables, 0, wanted.own_tasks().saturating_sub(current.own_tasks()))?;
 
-    let new = versions::number(tables, id, version, wanted);
-    let has_begun =
-        job.progress().change().is_some() || tables.jobs.tasks(id, 0).any(|(_, task)| task.epoch != 0);
+    let new = versions::number(tables, id, job, wanted);
     // A service that has rested has forgotten its tasks, and still has a version to go back to.
     let wakes = job.state() == JobState::Running && current.is_scaled_to_zero() && wanted.tasks > 0;
     Ok(change(
         id,
-        if new != version && (has_begun || wakes) { JobEffect::Rolling } else { JobEffect::Updated },
+        if new != version && (has_begun(tables, id, job) || wakes) {
+            JobEffect::Rolling
+        } else {
+            JobEffect::Updated
+        },
         new,
     ))
 }

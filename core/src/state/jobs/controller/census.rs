@@ -21,6 +21,8 @@ pub(crate) struct Census {
     pub(crate) outdated: u32,
     /// How many tasks of the current version are available.
     pub(crate) proven: u32,
+    /// How many tasks are available that a hold leaves on an earlier version.
+    pub(crate) held_back: u32,
     /// How many tasks have had room, and were not preempted.
     pub(crate) placed: u32,
     /// Whether a task waits because it has failed.
@@ -34,19 +36,26 @@ pub(crate) struct Census {
 /// Takes the census of a service whose current version is `version`.
 pub(crate) fn count(txn: &Txn<'_>, id: &JobId, version: u32, healthy_for_ms: u64) -> Census {
     let mut census = Census::default();
+    let Some(job) = txn.tables().jobs.job(id) else { return census };
     let restarted_at = txn.tables().relations.restarts.get(id).copied().unwrap_or(0);
 
     for (key, task) in txn.tables().jobs.tasks(id, 0).filter(|(_, task)| is_held(task.state())) {
         let is_up = txn.tables().is_up(task);
         let counts_from = txn.tables().readiness.ready_since_ms(task).saturating_add(healthy_for_ms);
 
-        if task.version != version || task.epoch < restarted_at {
+        if job.is_outdated(task) || task.epoch < restarted_at {
             census.outdated += 1;
             if !is_up && task.state() == TaskState::Online && !task.is_stopping() {
                 census.unheard.push(key.clone());
                 continue;
             }
             if is_up { &mut census.serving } else { &mut census.unready }.push(key.clone());
+        } else if task.version != version {
+            // A restart stops the next task only when this one has proven itself.
+            let is_settled = restarted_at == 0 || counts_from <= txn.time.0;
+            census.held_back += u32::from(is_up && is_settled);
+            census.next_ms =
+                census.next_ms.into_iter().chain((is_up && !is_settled).then_some(counts_from)).min();
         } else if is_up && counts_from <= txn.time.0 {
             census.proven += 1;
         } else {
@@ -57,7 +66,7 @@ pub(crate) fn count(txn: &Txn<'_>, id: &JobId, version: u32, healthy_for_ms: u64
 
     if txn.level() >= V2_LEVEL {
         let jobs = &txn.tables().jobs;
-        let starts_first = jobs.job(id).is_some_and(|job| job.specification().starts_first());
+        let starts_first = jobs.starts_first(id);
         for (key, task) in jobs.tasks(id, 0).filter(|(_, task)| task.epoch != 0 && !task.facts.was_preempted)
         {
             census.placed += 1;

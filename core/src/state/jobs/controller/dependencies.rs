@@ -15,6 +15,7 @@ use crate::{
 };
 use pb::{JobState, JobType};
 use quorate_proto::v1 as pb;
+use std::collections::BTreeSet;
 
 /// Stops waiting for the dependencies that are reached, and fails the job if one never will be.
 ///
@@ -60,9 +61,27 @@ fn is_reached(tables: &Tables, id: &JobId, job: &Job) -> bool {
         || (serves && is_active(job) && tables.jobs.counts(id).online >= tables.jobs.full_size(id))
 }
 
+/// Whether the update of a job that comes after this one may begin. Services are updated in the order of their dependencies.
+pub(super) fn is_settled(tables: &Tables, name: &str) -> bool {
+    find(tables, name)
+        .is_ok_and(|(id, job)| is_reached(tables, &id, job) && job.progress().change().is_none())
+}
+
+/// Whether the open job `from` comes after `to`, directly or through others.
+pub(super) fn comes_after(tables: &Tables, from: &str, to: &JobId) -> bool {
+    let mut seen = BTreeSet::from([from]);
+    let mut due = vec![from];
+
+    while let Some(name) = due.pop() {
+        let Some((_, job)) = find(tables, name).ok().filter(|(_, job)| is_active(job)) else { continue };
+        due.extend(job.options().after.iter().map(String::as_str).filter(|other| seen.insert(other)));
+    }
+    seen.contains(to.as_str())
+}
+
 /// Whether `other` is an earlier run of the schedule whose run or step `job` is. The job waits for that run, but does not care
 /// how it ends.
-fn replaces(tables: &Tables, job: &pb::Job, other: &str) -> bool {
+pub(super) fn replaces(tables: &Tables, job: &pb::Job, other: &str) -> bool {
     let parent = |job: &pb::Job| Some(&tables.jobs.job(&JobId::parse(&job.progress().parent)?)?.released);
     let schedule = other.rsplit_once('.').map(|(schedule, _)| schedule);
     let mut above = [parent(job), parent(job).and_then(parent)].into_iter().flatten();

@@ -18,7 +18,7 @@ use crate::{
     },
     types::JobId,
 };
-use quorate_proto::v1 as pb;
+use quorate_proto::{message, v1 as pb, v2};
 
 /// Refuses unless a job can be created with its steps: the limits allow it, and all ids are free.
 pub(crate) fn has_room(
@@ -71,16 +71,35 @@ pub(crate) fn create(txn: &mut Txn<'_>, id: &JobId, specification: &Specificatio
 
     for step in job::steps(specification) {
         let Ok(child) = child_id(id, &step.name) else { continue };
-        let mut own = derived(specification.borrowed(), |options| {
-            options.steps.clear();
-            options.after.extend(step.after.iter().map(|name| format!("{id}.{name}")));
-            take_resources(options, &step.resources);
-            keep_apart(options, id, &child);
-        });
-        own.argv.clone_from(&step.argv);
-        own.tasks = step.tasks;
+        let mut own = of_step(specification.borrowed(), step);
+        let options = own.options.get_or_insert_default();
+        options.after.extend(step.after.iter().map(|name| format!("{id}.{name}")));
+        keep_apart(options, id, &child);
         create(txn, &child, &own, Some(id));
     }
+}
+
+/// What the tasks of a step run, and what they need.
+pub(crate) fn of_step(job: SpecificationRef<'_>, step: &pb::Step) -> Specification {
+    let mut own = derived(job, |options| {
+        options.steps.clear();
+        take_resources(options, &step.resources);
+    });
+    own.argv.clone_from(&step.argv);
+    own.tasks = step.tasks;
+    own.edit_tail(|tail| tail.steps.clear());
+
+    let with_container = job.tail().and_then(|tail| tail.steps.iter().find(|it| it.name == step.name));
+    if let Some(container) = with_container.and_then(|it| it.container.clone()) {
+        let v2::Container { image, entrypoint, pull, shared_memory_bytes, .. } = container;
+        let ports = job.extension().container.as_ref().map(|it| it.ports.clone()).unwrap_or_default();
+        let container = Some(pb::Container { image, entrypoint, pull, ports });
+        own.set_extension(&pb::JobExtension { container, ..job.extension().clone() });
+
+        let of_tail = message!(v2::Container { shared_memory_bytes: shared_memory_bytes });
+        own.edit_tail(|tail| tail.container = (shared_memory_bytes != 0).then_some(of_tail));
+    }
+    own
 }
 
 /// Pauses or resumes a job with its steps and workers. The runs of a schedule go on.

@@ -7,8 +7,10 @@ pub(crate) mod apply;
 pub(crate) mod census;
 pub(crate) mod dependencies;
 pub(crate) mod family;
+pub(crate) mod hold;
 pub(crate) mod images;
 pub(crate) mod restart;
+pub(crate) mod retry;
 pub(crate) mod rollout;
 pub(crate) mod runs;
 pub(crate) mod stand_ins;
@@ -23,7 +25,8 @@ use super::{
     tables::{Tables, Txn},
 };
 use crate::{
-    level::{EXTENDED_LEVEL, IDENTITY_LEVEL, JOBS_LEVEL, V2_LEVEL},
+    command::needs_job_actions,
+    level::{EXTENDED_LEVEL, IDENTITY_LEVEL, JOB_ACTIONS_LEVEL, JOBS_LEVEL, V2_LEVEL},
     refuse::precondition,
     state::shared::View,
     types::JobId,
@@ -99,6 +102,26 @@ pub(crate) fn identity_blocker(tables: &Tables, level: u32) -> Option<pb::Refusa
     let ((task, _, name), _) = tables.volumes.all.get_min()?;
     Some(precondition(format!(
         "volume {task}/{name} needs feature level {IDENTITY_LEVEL}: it must be deleted first"
+    )))
+}
+
+/// The refusal of a downgrade to `level`, if a job has an option or a hold that came with job actions.
+pub(crate) fn actions_blocker(tables: &Tables, level: u32) -> Option<pb::Refusal> {
+    if level >= JOB_ACTIONS_LEVEL {
+        return None;
+    }
+
+    if let Some((id, _)) = specifications(tables).find(|(_, it)| it.tail().is_some_and(needs_job_actions)) {
+        return Some(precondition(format!(
+            "job {id} has `update.canaries`, a step with an image or a reference to a port, now or in a version that \
+             it keeps; that needs feature level {JOB_ACTIONS_LEVEL}: it must be deleted first"
+        )));
+    }
+
+    let (id, _) = tables.jobs.jobs().find(|(_, job)| job.hold().is_some())?;
+    Some(precondition(format!(
+        "the update of job {id} waits for another job, which needs feature level {JOB_ACTIONS_LEVEL}: \
+         wait for that, or roll it back"
     )))
 }
 

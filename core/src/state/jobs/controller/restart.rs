@@ -8,7 +8,7 @@ use crate::{
     refuse::precondition,
     state::jobs::{
         compat,
-        lifecycle::{holdovers, progress::edit, reservations},
+        lifecycle::{adoption, holdovers, progress::edit, reservations},
         tables::Txn,
     },
     types::JobId,
@@ -28,6 +28,7 @@ pub(crate) fn ask(txn: &mut Txn<'_>, id: &JobId) -> Result<(), pb::Refusal> {
     } else if progress.change().is_some_and(|change| !change.failure.is_empty()) {
         "has a change that has halted: resume it, or roll it back"
     } else {
+        adoption::adopt(txn, id);
         images::unpin(txn, id);
         begin(txn, id, "restarting, as asked".to_owned());
         return Ok(());

@@ -4,7 +4,10 @@
 //! task is stopped only while fewer than `parallel` are missing: of all that have had room, and below feature level 10 of the most
 //! that were available since the change began.
 
-use super::{census, images, restart, stand_ins, system, trial};
+use super::{
+    census::{self, Census},
+    hold, images, restart, stand_ins, system, trial,
+};
 use crate::{
     level::{SAFEGUARDS_LEVEL, UPDATED_DEADLINES_LEVEL},
     state::jobs::{
@@ -17,6 +20,9 @@ use crate::{
     types::{JobId, TaskKey},
 };
 use quorate_proto::v1 as pb;
+
+/// The deadline of an update that waits for another job, or for its promotion.
+const NO_DEADLINE: u64 = u64::MAX;
 
 /// Gives a job another specification, and begins to replace the tasks of other versions.
 pub(crate) fn begin(
@@ -35,6 +41,9 @@ pub(crate) fn begin(
     let version = change.version;
     let mut numbers = Vec::from_iter(0..specification.own_tasks());
 
+    if version != old.version {
+        hold::forget(txn, id);
+    }
     images::end_fetches(txn, id);
     versions::switch(txn, id, version, specification);
     if txn.tables().jobs.is_system(id) {
@@ -46,15 +55,11 @@ pub(crate) fn begin(
         numbers.extend(txn.tables().jobs.tasks(id, numbers.len() as u32).map(|(key, _)| key.number));
     }
     for key in numbers.into_iter().map(|number| TaskKey { job: id.clone(), number }) {
-        match txn.tables().jobs.task(&key) {
-            None => task::create(txn, &key),
+        if txn.tables().jobs.task(&key).is_none() {
+            task::create(txn, &key);
+        } else if version != old.version {
             // The task backs off because another version has failed, which is no reason to delay this one.
-            Some(task)
-                if version != old.version && task.start().time().is_some_and(|start| start > txn.time) =>
-            {
-                reservations::end_backoff(txn, &key, task.clone());
-            }
-            Some(_) => {}
+            reservations::end_any_backoff(txn, &key);
         }
     }
 
@@ -77,7 +82,9 @@ pub(crate) fn begin(
         }
         if old.trial().is_some() {
             progress.rollout = Some(compat::new_trial(version));
-        } else if moves_deadline && let Some(rollout) = &mut progress.rollout {
+        } else if moves_deadline
+            && let Some(rollout) = progress.rollout.as_mut().filter(|it| it.deadline_ms != NO_DEADLINE)
+        {
             // The new limit counts from the update's last progress, as the old one did.
             rollout.deadline_ms = rollout.deadline_ms.saturating_sub(old_limit_ms).saturating_add(limit_ms);
         }
@@ -96,8 +103,8 @@ pub(crate) fn advance(txn: &mut Txn<'_>, id: &JobId) -> Option<u64> {
     let version = job.progress().version;
     let fallback = compat::fallback(job.progress());
     let tasks = most_available(txn.tables(), id);
-    let may_lack = if job.specification().starts_first() { 0 } else { policy.parallel };
     let is_scaled_to_zero = job.specification().is_scaled_to_zero();
+    let is_held = job.hold().is_some();
 
     // A change that has failed replaces no more tasks.
     if !rollout.failure.is_empty() {
@@ -107,8 +114,16 @@ pub(crate) fn advance(txn: &mut Txn<'_>, id: &JobId) -> Option<u64> {
         return None;
     }
 
-    let mut census = census::count(txn, id, version, policy.healthy_for_ms);
-    let available = census.proven + census.serving.len() as u32;
+    let census = census::count(txn, id, version, policy.healthy_for_ms);
+    let promotion_ms = hold::judge_canaries(txn, id, census.proven);
+    let job = txn.tables().jobs.job(id)?;
+    if is_held && job.hold().is_none() {
+        // The census is outdated, and the promotion has the job reconciled again.
+        return None;
+    }
+
+    let is_waiting = job.is_update_waiting();
+    let available = census.proven + census.held_back + census.serving.len() as u32;
     let is_change = fallback.is_some();
     rollout.available = rollout.available.max(available).min(tasks);
 
@@ -122,22 +137,44 @@ pub(crate) fn advance(txn: &mut Txn<'_>, id: &JobId) -> Option<u64> {
         let least = if census.has_failing { tasks } else { census.placed.min(1) };
         txn.tables().relations.restarts.contains_key(id).then_some(rollout.available.max(least))
     };
-    if census.outdated == 0 && needed.is_none_or(|needed| census.on_trial == 0 && census.proven >= needed) {
+    if !is_held
+        && census.outdated == 0
+        && needed.is_none_or(|needed| census.on_trial == 0 && census.proven >= needed)
+    {
         complete(txn, id, version, fallback);
         return None;
     }
 
     // Each further task that becomes available renews the deadline. A change to no tasks never misses it, however long the old ones
     // take to stop: the way back would start them again.
-    if census.proven > rollout.proven || is_scaled_to_zero {
+    if is_waiting {
+        rollout.deadline_ms = NO_DEADLINE;
+    } else if census.proven > rollout.proven || is_scaled_to_zero || rollout.deadline_ms == NO_DEADLINE {
         rollout.proven = census.proven;
         rollout.deadline_ms = txn.time.plus_ms(policy.deadline_ms).0;
     }
-    let deadline = is_change.then_some(rollout.deadline_ms);
+    let deadline = (is_change && !is_waiting).then_some(rollout.deadline_ms);
     if deadline.is_some_and(|deadline| deadline <= txn.time.0) {
         trial::miss_deadline(txn, id, &policy);
         return None;
     }
+
+    let next_ms = census.next_ms.into_iter().chain(deadline).chain(promotion_ms).min();
+    let whole = rollout.available.max(census.placed).min(tasks);
+    stop_outdated(txn, id, census, (available, whole));
+
+    edit(txn, id, None, |progress| progress.rollout = Some(rollout));
+    next_ms
+}
+
+/// Stops as many outdated tasks as a service can spare that has `available` of its `whole` number of tasks.
+fn stop_outdated(txn: &mut Txn<'_>, id: &JobId, mut census: Census, (available, whole): (u32, u32)) {
+    let Some(job) = txn.tables().jobs.job(id) else { return };
+    let policy = job.options().update.unwrap_or_default();
+    let may_lack = if txn.tables().jobs.starts_first(id) { 0 } else { policy.parallel };
+    let is_change = compat::fallback(job.progress()).is_some();
+    // A job in `after` may have yet to build the image.
+    let needs_image = is_change && job.hold().is_none_or(|hold| hold.awaits.is_empty());
 
     // A task that would get no successor stays until the new version works somewhere.
     if is_change && census.proven == 0 {
@@ -145,13 +182,12 @@ pub(crate) fn advance(txn: &mut Txn<'_>, id: &JobId) -> Option<u64> {
     }
 
     // A task with volumes could not start again on its drained executor.
-    census.serving.retain(|key| !is_tied_to_drained(txn.tables(), key));
-    census.unheard.retain(|key| !is_tied_to_drained(txn.tables(), key));
+    census.serving.retain(|key| !txn.tables().is_tied_to_drained(key));
+    census.unheard.retain(|key| !txn.tables().is_tied_to_drained(key));
 
     // Unready tasks serve nobody, so all of them are stopped; serving ones only as far as `parallel` allows.
-    let whole = rollout.available.max(census.placed).min(tasks);
     let spare = available.saturating_sub(whole.saturating_sub(may_lack));
-    if is_change {
+    if needs_image {
         images::fetch_ahead(txn, id, &mut census.serving, policy.parallel);
     }
     // One that is cut off counts as serving when it is to stop, and as missing when another is.
@@ -159,17 +195,10 @@ pub(crate) fn advance(txn: &mut Txn<'_>, id: &JobId) -> Option<u64> {
     census.unready.extend(census.unheard.into_iter().take(unheard as usize));
 
     for key in census.unready.iter().chain(census.serving.iter().take(spare as usize)) {
-        let is_restarted = txn.tables().jobs.task(key).is_some_and(|task| task.version == version);
-        task::stop(txn, key, if is_restarted { StopCause::Restart } else { StopCause::Replaced(version) });
+        let Some((job, task)) = txn.tables().jobs.job(id).zip(txn.tables().jobs.task(key)) else { continue };
+        let replaced = StopCause::Replaced(job.next_version(key.number));
+        task::stop(txn, key, if job.is_outdated(task) { replaced } else { StopCause::Restart });
     }
-
-    edit(txn, id, None, |progress| progress.rollout = Some(rollout));
-    census.next_ms.into_iter().chain(deadline).min()
-}
-
-fn is_tied_to_drained(tables: &Tables, key: &TaskKey) -> bool {
-    let home = tables.jobs.demand(&key.job).and_then(|demand| tables.home(demand, key));
-    home.and_then(|id| tables.fleet.get(id)).is_some_and(|executor| executor.drain != 0)
 }
 
 /// Ends the rollout of `version`, all of whose tasks are there. `fallback` is that of a change.
@@ -241,7 +270,15 @@ pub(crate) fn at_scale_of(job: &Job, earlier: SpecificationRef<'_>) -> Specifica
 
 /// Stops the running tasks that a service no longer has since it shrank.
 pub(crate) fn stop_surplus(txn: &mut Txn<'_>, id: &JobId) {
-    surplus(txn, id, true).iter().for_each(|key| task::stop(txn, key, StopCause::Surplus));
+    // A dependency may have failed before the update was applied. The rollback that follows keeps these tasks.
+    let rolls_back = |job: &Job| {
+        job.hold().is_some()
+            && job.progress().change().is_some_and(|it| !it.failure.is_empty())
+            && !job.options().update.unwrap_or_default().halt_on_failure
+    };
+    if !txn.tables().jobs.job(id).is_some_and(rolls_back) {
+        surplus(txn, id, true).iter().for_each(|key| task::stop(txn, key, StopCause::Surplus));
+    }
 }
 
 /// Deletes surplus tasks that have stopped. Keeps them while the job is dirty: this entry may still roll back to a version

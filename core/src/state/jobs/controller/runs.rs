@@ -2,10 +2,13 @@
 
 use super::family;
 use crate::{
-    level::REPLACED_RUNS_LEVEL,
+    calendar::rfc_3339,
+    command::references,
+    level::{JOB_ACTIONS_LEVEL, REPLACED_RUNS_LEVEL},
     limits::{CANCEL_TIMEOUT_MS, OPEN_RUNS},
     refuse::{invalid, precondition},
     state::jobs::{
+        facts::Specification,
         lifecycle::{
             job,
             progress::{edit, find, note_missed_run},
@@ -20,6 +23,18 @@ use crate::{
 use pb::Overlap;
 use quorate_proto::v1 as pb;
 
+/// The variable in which the tasks of a batch job find the logical time of their run.
+pub(crate) const RUN_TIME: &str = "QUORATE_RUN_TIME";
+
+/// What distinguishes one run of a job from another.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Inputs<'a> {
+    /// Other values for variables of the job's environment.
+    pub(crate) parameters: &'a [pb::Pair],
+    /// The logical time, in Unix milliseconds. `None`: the time at which the run is created.
+    pub(crate) wall_ms: Option<u64>,
+}
+
 /// Starts the latest due run of a schedule, or notes why it is left out, and advances the cursor. Ignores a proposal that was
 /// made for an older cursor.
 pub(crate) fn come_due(txn: &mut Txn<'_>, due: &pb::DueRun) {
@@ -28,6 +43,8 @@ pub(crate) fn come_due(txn: &mut Txn<'_>, due: &pb::DueRun) {
     let Some(schedule) = job.options().schedule.as_ref().filter(|_| is_current) else { return };
 
     let name = &due.name;
+    let has_own_time = job.specification().environment.iter().any(|it| it.name == RUN_TIME);
+    let wall_ms = (txn.level() >= JOB_ACTIONS_LEVEL && !has_own_time).then_some(due.last_wall_ms);
     let late_ms = txn.wall_ms.saturating_sub(due.last_wall_ms);
     let is_missed = schedule.skip_after_ms != 0 && late_ms > schedule.skip_after_ms;
     let started = (due.last_wall_ms != 0).then(|| {
@@ -36,7 +53,7 @@ pub(crate) fn come_due(txn: &mut Txn<'_>, due: &pb::DueRun) {
         } else if let Some(refusal) = txn.view().out_of_space() {
             Err(refusal.message)
         } else {
-            start(txn, &id, name, &[]).map_err(|it| it.message)
+            start(txn, &id, name, Inputs { parameters: &[], wall_ms }).map_err(|it| it.message)
         }
     });
 
@@ -62,7 +79,7 @@ pub(crate) fn start(
     txn: &mut Txn<'_>,
     id: &JobId,
     name: &str,
-    parameters: &[pb::Pair],
+    inputs: Inputs<'_>,
 ) -> Result<JobId, pb::Refusal> {
     let tables = txn.tables();
     let (_, job) = find(tables, id.as_str())?;
@@ -93,7 +110,7 @@ pub(crate) fn start(
         options.after.extend(open.iter().map(JobId::to_string));
         family::keep_apart(options, id, &run);
     });
-    set_parameters(&mut specification, parameters)?;
+    set_inputs(&mut specification, inputs)?;
     family::has_room(tables, &run, &specification)?;
 
     if overlap == Overlap::Replace {
@@ -122,7 +139,7 @@ pub(crate) fn repeat(
     txn: &mut Txn<'_>,
     id: &JobId,
     name: &str,
-    parameters: &[pb::Pair],
+    inputs: Inputs<'_>,
 ) -> Result<JobId, pb::Refusal> {
     let (_, job) = find(txn.tables(), id.as_str())?;
     let parent = &job.progress().parent;
@@ -138,7 +155,7 @@ pub(crate) fn repeat(
 
     let run = family::child_id(id, name)?;
     let mut specification = job.specification().owned();
-    set_parameters(&mut specification, parameters)?;
+    set_inputs(&mut specification, inputs)?;
     let Some(options) = &mut specification.options else { return job::submit(txn, Some(run), specification) };
 
     // What it came after has happened, and may be deleted.
@@ -151,12 +168,11 @@ pub(crate) fn repeat(
 }
 
 /// Gives variables of a run other values. Only those that the job has can be set, so that a misspelled name is noticed.
-fn set_parameters(
-    specification: &mut pb::JobSpecification,
-    parameters: &[pb::Pair],
-) -> Result<(), pb::Refusal> {
+fn set_inputs(specification: &mut Specification, inputs: Inputs<'_>) -> Result<(), pb::Refusal> {
+    let expands_ports = specification.borrowed().expands_ports();
     let variables = &mut specification.environment;
-    for pb::Pair { name, value } in parameters {
+
+    for pb::Pair { name, value } in inputs.parameters {
         let Some(at) = variables.iter().position(|it| it.name == *name) else {
             let known = Vec::from_iter(variables.iter().map(|it| it.name.as_str())).join(", ");
             let known = if known.is_empty() { "none" } else { &known };
@@ -164,7 +180,14 @@ fn set_parameters(
                 "parameters has {name}: it must be in the job's environment, which has {known:.500}"
             )));
         };
-        variables[at].value.clone_from(value);
+        variables[at].value =
+            if expands_ports { references::escape(value, references::is_port) } else { value.clone() };
+    }
+
+    if let Some(wall_ms) = inputs.wall_ms {
+        variables.retain(|it| it.name != RUN_TIME);
+        let at = variables.partition_point(|it| it.name.as_str() < RUN_TIME);
+        variables.insert(at, pb::Pair { name: RUN_TIME.to_owned(), value: rfc_3339(wall_ms) });
     }
     Ok(())
 }

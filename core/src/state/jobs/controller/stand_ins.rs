@@ -22,7 +22,7 @@ pub(crate) fn size(txn: &Txn<'_>, id: &JobId) -> u32 {
     let tables = txn.tables();
     let Some(job) = tables.jobs.job(id) else { return 0 };
     let tasks = job.specification().own_tasks();
-    if !job.specification().starts_first() || !may_run(job) {
+    if !tables.jobs.starts_first(id) || !may_run(job) {
         return tasks;
     }
 
@@ -33,7 +33,7 @@ pub(crate) fn size(txn: &Txn<'_>, id: &JobId) -> u32 {
     let mut wanted = 0;
     let mut is_whole = true;
     for (key, task) in tables.jobs.tasks(id, 0).take(tasks as usize) {
-        if task.executor != 0 && (task.version != job.progress().version || task.epoch < restarted_at) {
+        if task.executor != 0 && (job.is_outdated(task) || task.epoch < restarted_at) {
             mark::reach(CodePath::StandInForUpdate);
             return tasks + most;
         }
@@ -94,7 +94,7 @@ pub(crate) fn follow_executors(txn: &mut Txn<'_>) {
     let jobs = &txn.tables().jobs;
     let depends_on_drains = |id: &&JobId| {
         jobs.job(id).is_some_and(|job| job.specification().starts_first())
-            || jobs.demand(id).is_some_and(|demand| !demand.volumes().is_empty())
+            || jobs.demand(id).is_some_and(|demand| !demand.volumes().is_empty() || demand.mixed.is_some())
     };
     let mut services = Vec::new();
 

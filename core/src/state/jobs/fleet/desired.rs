@@ -2,13 +2,16 @@
 
 use super::{moving, results};
 use crate::{
+    calendar::rfc_3339,
+    command::references,
     limits::{HEARTBEAT_SPECIFICATIONS, PAIR_VALUE_BYTES, REQUEST_BYTES, piece},
     mark::{self, CodePath},
     state::{
         jobs::{
-            controller::images,
-            facts::{Kill, ReservationKind, Specification},
+            controller::{images, runs::RUN_TIME},
+            facts::{Kill, ReservationKind, Specification, SpecificationRef},
             lifecycle::versions,
+            states::is_batch,
             tables::Tables,
         },
         shared::View,
@@ -105,7 +108,12 @@ impl Tables {
         key: &TaskKey,
     ) -> Result<Option<pb::JobSpecification>, ValueError> {
         let version = self.jobs.task(key).and_then(|task| versions::get(self, &key.job, task.version));
-        let Some(mut specification) = version.map(|version| version.owned()) else { return Ok(None) };
+        let Some(version) = version else { return Ok(None) };
+        let mut specification = version.owned();
+        self.add_run_time(key, &mut specification);
+        if version.expands_ports() {
+            edit_texts(&mut specification, |text| self.expand_ports(key, version, text));
+        }
 
         let store = view.user_keys;
         for secret in specification.options.iter_mut().flat_map(|options| &mut options.secrets) {
@@ -128,6 +136,41 @@ impl Tables {
         resolve_extension(&mut specification, ports, reads_extension);
         Ok(Some(specification.released))
     }
+
+    /// A batch job without a logical time of its own has the time at which it was created.
+    fn add_run_time(&self, key: &TaskKey, specification: &mut pb::JobSpecification) {
+        let job = self.jobs.job(&key.job).filter(|job| job.progress.is_some() && is_batch(job));
+        if let Some(job) = job.filter(|_| specification.environment.iter().all(|it| it.name != RUN_TIME)) {
+            let value = rfc_3339(job.created_wall_ms);
+            specification.environment.push(pb::Pair { name: RUN_TIME.to_owned(), value });
+        }
+    }
+
+    /// Replaces the references in a text with the ports of a held task, as its processes see them.
+    pub(crate) fn expand_ports(&self, key: &TaskKey, version: SpecificationRef<'_>, text: &mut String) {
+        let extension = version.extension();
+        let inner = extension.container.iter().flat_map(|container| &container.ports);
+        let ports = inner.chain(self.ports.all.get(key).into_iter().flat_map(|it| &it.ports));
+
+        let number = |reference: &str| match reference.strip_prefix("port.").or(extension.main_port()) {
+            Some(name) => ports.clone().find(|port| port.name == name).map(|port| port.number),
+            None => version.options().own_port(key.number),
+        };
+        if version.expands_ports() {
+            references::expand_ports(text, number);
+        }
+    }
+}
+
+/// Changes each text of a specification that may refer to a port.
+fn edit_texts(specification: &mut Specification, change: impl Fn(&mut String)) {
+    let mut extension = specification.extension().clone();
+    extension.container.iter_mut().flat_map(|container| &mut container.entrypoint).for_each(&change);
+    specification.set_extension(&extension);
+
+    let pb::JobSpecification { argv, environment, options, .. } = &mut specification.released;
+    let check = options.iter_mut().flat_map(|options| &mut options.health).flat_map(|check| &mut check.argv);
+    argv.iter_mut().chain(check).chain(environment.iter_mut().map(|it| &mut it.value)).for_each(change);
 }
 
 /// Resolves the extension for an attempt with these ports, as far as possible into fields that every executor knows. What is left

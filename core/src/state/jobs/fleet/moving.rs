@@ -128,7 +128,7 @@ pub(crate) fn why_it_stays(
         Hindrance::OthersNotSettled => {
             "it waits until the job's other tasks have been healthy for long enough".to_owned()
         }
-        Hindrance::NoRoom => match tables.jobs.demand(&key.job) {
+        Hindrance::NoRoom => match tables.jobs.next_demand(key) {
             Some(demand) => format!("it cannot move: {}", explain::why_not(tables, demand, key)),
             None => "it cannot move: no other executor has room".to_owned(),
         },
@@ -145,7 +145,7 @@ fn hindrance(tables: &Tables, view: &View<'_>, executor: ExecutorId, key: &TaskK
 
     let order = |job: &JobId| jobs.demand(job).map_or((false, 0), |it| (it.is_system, it.rules.drain_order));
     // A task that stays with its volumes holds up only the system tasks, which it may need.
-    let stays = |other: &TaskKey| jobs.demand(&other.job).is_some_and(|it| tables.home(it, other).is_some());
+    let stays = |other: &TaskKey| jobs.next_demand(other).is_some_and(|it| tables.home(it, other).is_some());
     let is_behind = || {
         let mut earlier = jobs.slots.held(executor).filter(|other| order(&other.job) < order(&key.job));
         earlier.any(|other| jobs.is_system(&key.job) || !stays(other))
@@ -154,7 +154,7 @@ fn hindrance(tables: &Tables, view: &View<'_>, executor: ExecutorId, key: &TaskK
         return is_behind().then_some(Hindrance::System);
     }
 
-    if jobs.demand(&key.job).is_some_and(|demand| tables.home(demand, key) == Some(executor)) {
+    if jobs.next_demand(key).is_some_and(|demand| tables.home(demand, key) == Some(executor)) {
         return Some(Hindrance::Volumes);
     }
 
@@ -170,7 +170,7 @@ fn hindrance(tables: &Tables, view: &View<'_>, executor: ExecutorId, key: &TaskK
     }
 
     // A submitted job has no demand: it needs only free slots.
-    let Some(demand) = jobs.demand(&key.job) else {
+    let Some(demand) = jobs.next_demand(key) else {
         return (!jobs.slots.has_free_slots(jobs.need(&key.job).slots)).then_some(Hindrance::NoRoom);
     };
 
@@ -180,7 +180,7 @@ fn hindrance(tables: &Tables, view: &View<'_>, executor: ExecutorId, key: &TaskK
     if tables.fleet.draining().find(holds_it).is_none_or(|first| first.id != executor.0) {
         return Some(Hindrance::AnotherTaskFirst);
     }
-    if job.progress().change().is_some() {
+    if job.progress().change().is_some() && !job.is_update_waiting() {
         return Some(Hindrance::Change);
     }
     let has_claims = view.level >= V2_LEVEL;
@@ -189,7 +189,7 @@ fn hindrance(tables: &Tables, view: &View<'_>, executor: ExecutorId, key: &TaskK
     }
 
     let search = Search::new(tables, demand, key);
-    let has_room = if job.specification().starts_first() {
+    let has_room = if jobs.starts_first(&key.job) {
         counts.online > job.specification().tasks
     } else if has_claims {
         search.claimed().is_some()

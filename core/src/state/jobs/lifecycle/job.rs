@@ -48,6 +48,11 @@ fn handle(txn: &mut Txn<'_>, id: &JobId, event: Event, cause: Option<FailCause>)
             cancel_tasks(txn, id, |_| true);
             end(txn, id, next, cause);
         }
+        Effect::Reopen => {
+            reopen(txn, id, next);
+            retry_steps(txn, id);
+        }
+        Effect::RetrySteps => retry_steps(txn, id),
     }
     effect
 }
@@ -268,6 +273,37 @@ pub(crate) fn fail(txn: &mut Txn<'_>, id: &JobId, cause: FailCause) {
     handle(txn, id, Event::FatalError, Some(cause));
 }
 
+/// Lets the tasks and steps of a job run again that have failed or were canceled.
+pub(crate) fn retry(txn: &mut Txn<'_>, id: &JobId) {
+    let effect = handle(txn, id, Event::RetryRequested, None);
+    mark::reach_if(effect == Effect::Ignore, CodePath::RetryKeepsWork);
+}
+
+fn reopen(txn: &mut Txn<'_>, id: &JobId, next: NextState) {
+    let Ok(mut job) = get(txn, id) else { return };
+    next.write_to(&mut job);
+    (job.ended_ms, job.ended_wall_ms) = (0, 0);
+    job.set_failure(None);
+    job.facts.shunned.clear();
+
+    let parent = needed_by(txn.tables(), &job).and_then(|parent| txn.tables().jobs.job(&parent));
+    let paused = parent.is_some_and(|parent| parent.progress().paused);
+    job.progress.iter_mut().for_each(|progress| (progress.paused, progress.wake_ms) = (paused, 0));
+    txn.put(id, job);
+
+    for key in Vec::from_iter(txn.tables().jobs.tasks(id, 0).map(|(key, _)| key.clone())) {
+        task::retry(txn, &key);
+    }
+}
+
+fn retry_steps(txn: &mut Txn<'_>, id: &JobId) {
+    // A step that has failed has left its message here.
+    txn.edit(id, |job: &mut Job| job.set_failure(None));
+    for step in Vec::from_iter(txn.tables().relations.children(id).cloned()) {
+        retry(txn, &step);
+    }
+}
+
 /// Ends a job if none of its tasks and children is left to run.
 pub(crate) fn settle(txn: &mut Txn<'_>, id: &JobId) {
     let Some(job) = txn.tables().jobs.job(id) else { return };
@@ -294,6 +330,7 @@ fn end(txn: &mut Txn<'_>, id: &JobId, next: NextState, cause: Option<FailCause>)
     job.cancel_deadline_ms = 0;
     job.set_failure(cause);
     job.progress.iter_mut().for_each(|progress| progress.rollout = None);
+    job.facts.hold = None;
     txn.put(id, job);
 
     if txn.tables().relations.restarts.contains_key(id) {

@@ -1,5 +1,6 @@
 //! The single steps in the life of a job and its tasks. The controller, placement and the fleet decide when to take them.
 
+pub(crate) mod adoption;
 pub(crate) mod holdovers;
 pub(crate) mod job;
 pub(crate) mod ports;

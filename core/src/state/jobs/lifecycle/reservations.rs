@@ -46,6 +46,14 @@ pub(crate) fn end_backoff(txn: &mut Txn<'_>, key: &TaskKey, mut task: Task) {
     }
 }
 
+/// Ends the backoff of a task, if it is in one.
+pub(crate) fn end_any_backoff(txn: &mut Txn<'_>, key: &TaskKey) {
+    let task = txn.tables().jobs.task(key).filter(|task| task.start().time().is_some_and(|it| it > txn.time));
+    if let Some(task) = task.cloned() {
+        end_backoff(txn, key, task);
+    }
+}
+
 /// Reserves the room of an attempt that its job has just given up. `task` is the record as it was while it was held.
 pub(crate) fn keep_while_ending(txn: &mut Txn<'_>, key: &TaskKey, task: &pb::Task, forced: bool) {
     if txn.level() >= SAFEGUARDS_LEVEL {

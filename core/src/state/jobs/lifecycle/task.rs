@@ -31,12 +31,28 @@ pub(crate) struct End {
 
 /// Creates a pending task. It may run as soon as no attempt of an earlier job with the same id does.
 pub(crate) fn create(txn: &mut Txn<'_>, key: &TaskKey) {
-    let is_free = txn.tables().jobs.reservations.first_ending(&key.job).is_none();
     let mut task =
         Task::from(pb::Task { job: key.job.as_str().to_owned(), number: key.number, ..machine::initial() });
+    task.set_start(first_start(txn, key));
+    txn.put(key, task);
+}
 
+fn first_start(txn: &Txn<'_>, key: &TaskKey) -> Start {
     // The current time, so that tasks are placed in the order in which they came, also among tasks that backed off.
-    task.set_start(if is_free { Start::NotBefore(txn.time) } else { Start::WhenIdIsFree });
+    let is_free = txn.tables().jobs.reservations.first_ending(&key.job).is_none();
+    if is_free { Start::NotBefore(txn.time) } else { Start::WhenIdIsFree }
+}
+
+/// Lets a task that has failed or was canceled run again, as soon as the attempts that its job has abandoned have stopped.
+pub(crate) fn retry(txn: &mut Txn<'_>, key: &TaskKey) {
+    let Some(mut task) = find(txn, key) else { return };
+    if machine::apply(&mut task, Event::Retried) != Effect::Requeue {
+        return mark::reach(CodePath::RetryKeepsWork);
+    }
+
+    task.failures = 0;
+    task.set_start(first_start(txn, key));
+    mark::reach_if(task.start() == Start::WhenIdIsFree, CodePath::RetryAwaitsStop);
     txn.put(key, task);
 }
 
@@ -52,7 +68,12 @@ pub(crate) fn assign(txn: &mut Txn<'_>, key: &TaskKey, executor: ExecutorId, bec
         reservations::release(txn, key);
     }
 
-    let version = txn.tables().jobs.job(&key.job).map_or(0, |job| job.progress().version);
+    let job = txn.tables().jobs.job(&key.job);
+    let version = job.map_or(0, |job| job.next_version(key.number));
+    mark::reach_when(
+        || job.and_then(|job| job.held_version()) == Some(version),
+        CodePath::PreviousVersionPlaced,
+    );
     if task.version != version {
         // What another version did says nothing about this one.
         task.version = version;

@@ -3,14 +3,14 @@
 use crate::{
     limits::JOB_VERSIONS,
     state::jobs::{
-        facts::{Job, JobVersion, Specification, SpecificationRef},
+        facts::{Job, JobVersion, Specification, SpecificationRef, remove_canaries},
         tables::{Tables, Txn},
     },
     types::JobId,
 };
 use core::{cmp::Reverse, ops::RangeInclusive};
 use quorate_proto::{v1 as pb, v2};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The replaced versions of a job, the most recently replaced first.
 pub(crate) fn replaced<'a>(tables: &'a Tables, id: &JobId) -> Vec<&'a JobVersion> {
@@ -27,11 +27,13 @@ pub(crate) fn get<'a>(tables: &'a Tables, id: &JobId, version: u32) -> Option<Sp
 }
 
 /// The version number for `wanted`: that of a known version with the same template, so that its tasks can stay, or a new one.
-pub(crate) fn number(tables: &Tables, id: &JobId, current: u32, wanted: &Specification) -> u32 {
-    let known: BTreeSet<_> = replaced(tables, id).iter().map(|it| it.version).chain([current]).collect();
+pub(crate) fn number(tables: &Tables, id: &JobId, job: &Job, wanted: &Specification) -> u32 {
+    let mut known = BTreeMap::from([(job.progress().version, Some(job.specification()))]);
+    known.extend(replaced(tables, id).into_iter().map(|it| (it.version, it.specification())));
+
     let wanted = Some(template(wanted.borrowed()));
-    let same = known.iter().find(|version| get(tables, id, **version).map(template) == wanted);
-    same.copied().unwrap_or_else(|| known.last().map_or(1, |last| last.saturating_add(1)))
+    let same = known.iter().find(|(_, specification)| specification.map(template) == wanted);
+    same.map_or_else(|| known.keys().last().map_or(1, |last| last.saturating_add(1)), |(version, _)| *version)
 }
 
 /// Gives a job another specification, keeps the replaced version, and deletes old versions that nothing needs.
@@ -88,6 +90,7 @@ fn template(specification: SpecificationRef<'_>) -> Specification {
     template.tasks = 0;
     template.retry = None;
     template.keep_ms = 0;
+    template.edit_tail(remove_canaries);
     template.set_extension(&pb::JobExtension { restart_on: Vec::new(), ..specification.extension().clone() });
 
     let options = template.options.get_or_insert_default();

@@ -174,16 +174,17 @@ pub(crate) struct Waits {
 pub(crate) fn abandon_overdue(txn: &mut Txn<'_>, id: &JobId) -> Waits {
     let tables = txn.tables();
     let mut waits = Waits::default();
-    if tables.jobs.demand(id).is_none_or(|demand| demand.volumes().is_empty()) {
+    if tables.jobs.demand(id).is_none_or(|demand| demand.volumes().is_empty() && demand.mixed.is_none()) {
         return waits;
     }
 
-    let limit_ms = tables.jobs.demand(id).map_or(0, |demand| demand.abandons_volumes_after_ms());
-    let counts = limit_ms != 0 && tables.jobs.job(id).is_some_and(|job| may_run(job));
+    let may_run = tables.jobs.job(id).is_some_and(|job| may_run(job));
     let pending = tables.jobs.tasks(id, 0).filter(|(_, task)| task.state() == pb::TaskState::Pending);
     let pending = Vec::from_iter(pending.map(|(key, task)| (key.clone(), task.start().time())));
 
     for (key, due) in pending {
+        let limit_ms = txn.tables().jobs.next_demand(&key).map_or(0, |it| it.abandons_volumes_after_ms());
+        let counts = limit_ms != 0 && may_run;
         let attached = Vec::from_iter(txn.tables().volumes.attached(&key).map(|(id, _)| id.clone()));
         let Some(first) = attached.first().and_then(|id| txn.tables().volumes.all.get(id)) else { continue };
 

@@ -50,7 +50,7 @@ pub(super) fn of_entry(txn: &Txn<'_>) -> BTreeMap<Rank, Arc<Demand>> {
     for demand in worth_a_search(txn, &changes) {
         if !demand.is_system {
             agenda.extend(ranked(txn, demand));
-        } else if projects::exceeded(tables, &demand).is_none() {
+        } else if demand.mixed.is_some() || projects::exceeded(tables, &demand).is_none() {
             changes.system_tasks.extend(fitting_system_tasks(txn, &demand));
         }
     }
@@ -73,8 +73,11 @@ fn fitting_system_tasks(txn: &Txn<'_>, demand: &Demand) -> Vec<TaskKey> {
             .filter(|key| host(key).is_some_and(|host| search::obstacle(tables, demand, host).is_none()))
             .collect();
     }
-    let fits =
-        |key: &TaskKey| host(key).is_some_and(|host| search::Search::new(tables, demand, key).fits(host));
+    let fits = |key: &TaskKey| {
+        let own =
+            demand.mixed.as_ref().and_then(|_| tables.jobs.next_demand(key)).map_or(demand, Arc::as_ref);
+        host(key).is_some_and(|host| search::Search::new(tables, own, key).fits(host))
+    };
     // A port that one task takes may keep those of many other executors on its host from fitting.
     let most = if demand.ports.is_empty() { 2 * ENTRY_PLACEMENTS } else { usize::MAX };
     due.filter(fits).take(most).collect()
@@ -149,7 +152,12 @@ fn worth_a_search(txn: &Txn<'_>, changes: &Changes) -> BTreeSet<Arc<Demand>> {
     if has_freed_ports {
         let has_own_port =
             |demand: &Demand| queue.head(demand).is_some_and(|(.., key)| tables.own_port(key).is_some());
-        worth.extend(queue.demands().filter(|it| !it.ports.is_empty() || has_own_port(it)).cloned());
+        worth.extend(
+            queue
+                .demands()
+                .filter(|it| !it.ports.is_empty() || it.mixed.is_some() || has_own_port(it))
+                .cloned(),
+        );
     }
     if all || !freed.is_empty() {
         let fits_there = |demand: &Demand| {
@@ -174,7 +182,11 @@ fn worth_a_search(txn: &Txn<'_>, changes: &Changes) -> BTreeSet<Arc<Demand>> {
             queue
                 .demands()
                 .filter(|it| {
-                    all || freed.len() > PLACEMENT_TIES || has_quota(it) || fits_there(it) || is_of_master(it)
+                    all || freed.len() > PLACEMENT_TIES
+                        || it.mixed.is_some()
+                        || has_quota(it)
+                        || fits_there(it)
+                        || is_of_master(it)
                 })
                 .cloned(),
         );

@@ -165,15 +165,20 @@ pub(crate) fn warnings(tables: &Tables, demand: &Demand) -> Vec<String> {
     {
         all.push("placement holds only for executors before version 0.5.0, which do not know all options of this job: upgrade one first".to_owned());
     }
-    if demand.has_image && allowed().all(|host| !host.offer.runs_containers) {
-        all.push("image is set: no executor that would fit runs containers (`--containers`)".to_owned());
-    }
+    all.extend(image_warning(tables, demand));
     if !rules.spread.is_empty() && hosts().all(|host| host.record.label(&rules.spread).is_none()) {
         all.push(format!("placement.spread is {:?}: no executor has that label", rules.spread));
     }
 
     all.extend(demand.amounts().flat_map(|(name, amount)| resource_warnings(tables, demand, name, amount)));
     all
+}
+
+pub(crate) fn image_warning(tables: &Tables, demand: &Demand) -> Option<String> {
+    let hosts = tables.scheduler.hosts.iter();
+    let mut allowed = hosts.filter(|host| demand.required.iter().all(|it| it.holds(&host.record)));
+    (demand.has_image && allowed.all(|host| !host.offer.runs_containers))
+        .then(|| "image is set: no executor that would fit runs containers (`--containers`)".to_owned())
 }
 
 /// Warns if a service's fixed ports are free on too few of the hosts that its tasks may run on.

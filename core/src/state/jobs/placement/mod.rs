@@ -59,7 +59,7 @@ pub(crate) fn run(txn: &mut Txn<'_>) {
             if place(txn, &key, &demand, known) {
                 queues.extend(ranked(txn, demand).filter(|(_, demand)| !demand.is_system));
                 placed += search_cost;
-            } else if is_kept_out_alone(txn, &key, &demand) {
+            } else if (demand.mixed.is_some() && !demand.is_system) || is_kept_out_alone(txn, &key, &demand) {
                 let most = (piece(PLACEMENTS) - placed).div_ceil(search_cost);
                 let count = place_others(txn, &demand, most);
                 queues.extend(ranked(txn, demand).filter(|_| count == most));
@@ -116,8 +116,15 @@ pub(crate) fn place_due(txn: &mut Txn<'_>) -> bool {
     due(txn).is_none()
 }
 
-/// Places a task of an applied job. Returns whether it fitted.
+/// Places a task of an applied job, whose current version has `demand`. Returns whether it fitted.
 pub(crate) fn place(txn: &mut Txn<'_>, key: &TaskKey, demand: &Demand, known: &mut Shortlists) -> bool {
+    let own = demand.mixed.as_ref().and_then(|_| txn.tables().jobs.next_demand(key));
+    if let Some(held_back) = own.filter(|own| own.mixed.is_none()).cloned() {
+        // What was found for a canary says nothing about this task, and this task may take that room.
+        *known = Shortlists::default();
+        return place(txn, key, &held_back, &mut Shortlists::default());
+    }
+
     if txn.level() < V2_LEVEL {
         return place_outside(txn, key, demand, &[], &mut Shortlists::default());
     }
@@ -158,7 +165,8 @@ fn place_outside(
     if let Some(task) = task.filter(|task| task.epoch != 0 && txn.level() >= V2_LEVEL) {
         // A new version starts where the old one has worked, so that a bad executor fails no change.
         let last = ExecutorId(task.last_executor);
-        let is_replaced = tables.jobs.job(&key.job).is_some_and(|job| job.progress().version != task.version);
+        let is_replaced =
+            tables.jobs.job(&key.job).is_some_and(|job| job.next_version(key.number) != task.version);
 
         search.home = (is_replaced && task.attempts.last().is_some_and(|it| it.replaced)).then_some(last);
         search.avoid = search.avoid.or((task.failures > 0 && !is_replaced).then_some(last));
@@ -200,11 +208,22 @@ fn is_kept_out_alone(txn: &Txn<'_>, key: &TaskKey, demand: &Demand) -> bool {
 /// Places at most `most` tasks of a queue whose first task is kept out alone. Returns how many it has placed.
 fn place_others(txn: &mut Txn<'_>, demand: &Demand, most: usize) -> usize {
     let mut count = 0;
+    // The queue of a job whose update is held has the demands of two versions.
+    let demands = 1 + usize::from(demand.mixed.is_some());
+    let mut unfit = Vec::new();
+
     for key in Vec::from_iter(txn.tables().scheduler.queue.due(demand, txn.time)) {
-        if count < most && place(txn, &key, demand, &mut Shortlists::default()) {
-            count += 1;
-        } else if count == most || !is_kept_out_alone(txn, &key, demand) {
+        if count == most || unfit.len() == demands {
             break;
+        }
+        let Some(own) = txn.tables().jobs.next_demand(&key).filter(|it| !unfit.contains(*it)).cloned() else {
+            continue;
+        };
+
+        if place(txn, &key, &own, &mut Shortlists::default()) {
+            count += 1;
+        } else if !is_kept_out_alone(txn, &key, &own) {
+            unfit.push(own);
         }
     }
     count

@@ -49,7 +49,7 @@ pub(super) fn outstanding<'a>(
     name: &str,
 ) -> u64 {
     let lacking = keys.into_iter().filter_map(|key| {
-        let needed = tables.jobs.demand(&key.job)?.amount(name);
+        let needed = tables.jobs.next_demand(key)?.amount(name);
         Some(needed.saturating_sub(reserved(tables.jobs.reservations.get(key)?, name)))
     });
     lacking.fold(0, u64::saturating_add)
@@ -66,7 +66,7 @@ pub(crate) fn settle(txn: &mut Txn<'_>) {
         let jobs = &txn.tables().jobs;
         let executor = ExecutorId(claim.executor);
         let is_covered = |(name, amount)| reserved(&claim, name) == amount;
-        let is_complete = jobs.demand(&key.job).is_some_and(|demand| demand.amounts().all(is_covered));
+        let is_complete = jobs.next_demand(&key).is_some_and(|demand| demand.amounts().all(is_covered));
         let has_hope = jobs.slots.held(executor).filter_map(|it| jobs.task(it)).any(|it| it.is_stopping());
 
         if is_complete {
@@ -84,7 +84,7 @@ fn redeem(txn: &mut Txn<'_>, key: &TaskKey, executor: ExecutorId) {
     reservations::release(txn, key);
 
     let tables = txn.tables();
-    let Some((demand, host)) = tables.jobs.demand(&key.job).zip(tables.scheduler.hosts.get(executor)) else {
+    let Some((demand, host)) = tables.jobs.next_demand(key).zip(tables.scheduler.hosts.get(executor)) else {
         return;
     };
     if projects::exceeded(tables, demand).is_none() && Search::new(tables, demand, key).fits(host) {
@@ -97,7 +97,7 @@ fn redeem(txn: &mut Txn<'_>, key: &TaskKey, executor: ExecutorId) {
 fn grown(tables: &Tables, key: &TaskKey) -> Option<pb::Reservation> {
     let claim = tables.jobs.reservations.get(key)?;
     let host = tables.scheduler.hosts.get(ExecutorId(claim.executor))?;
-    let demand = tables.jobs.demand(&key.job)?;
+    let demand = tables.jobs.next_demand(key)?;
     let waits = tables.jobs.task(key).is_some() && tables.scheduler.queue.is_admitted(&key.job);
     if !waits || demand.is_shut_out(&host.record) || search::mismatch(demand, host).is_some() {
         return None;

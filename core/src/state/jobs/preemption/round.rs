@@ -81,7 +81,10 @@ pub(crate) fn run_if_due(txn: &mut Txn<'_>) {
 
     for demand in &queues {
         round.steps = PREEMPTION_SCAN.div_ceil(queues.len());
-        round.serve(txn, demand);
+        round.serve(txn, demand, demand);
+        if let Some(held_back) = before.jobs.held_demand(demand) {
+            round.serve(txn, demand, held_back);
+        }
     }
 
     // A round that has made all the claims that it may has not seen all of its window.
@@ -100,7 +103,10 @@ pub(crate) fn run_if_due(txn: &mut Txn<'_>) {
 
 /// The queues whose tasks outrank some job.
 fn outranking(tables: &Tables) -> impl Iterator<Item = &Arc<Demand>> {
-    tables.scheduler.queue.demands().filter(|demand| victims::outranks_any(tables, demand))
+    tables.scheduler.queue.demands().filter(|queue| {
+        let mut demands = [*queue].into_iter().chain(tables.jobs.held_demand(queue));
+        demands.any(|demand| victims::outranks_any(tables, demand))
+    })
 }
 
 struct Round<'a> {
@@ -114,8 +120,8 @@ struct Round<'a> {
 }
 
 impl Round<'_> {
-    /// Gives claims to the tasks of one queue.
-    fn serve(&mut self, txn: &mut Txn<'_>, demand: &Demand) {
+    /// Gives claims to the tasks of one queue that have `demand`.
+    fn serve(&mut self, txn: &mut Txn<'_>, queue: &Demand, demand: &Demand) {
         let before = self.before;
         let in_window = self
             .window
@@ -125,7 +131,10 @@ impl Round<'_> {
         let due = before
             .scheduler
             .queue
-            .due(demand, txn.time)
+            .due(queue, txn.time)
+            .filter(|key| {
+                queue.mixed.is_none() || before.jobs.next_demand(key).is_some_and(|it| **it == *demand)
+            })
             .filter(|key| in_window.as_ref().is_none_or(|all| all.contains(&own_executor(key))));
         let mut waiting = due.filter(|key| before.jobs.reservations.get(key).is_none()).peekable();
 
@@ -143,7 +152,7 @@ impl Round<'_> {
         let has_choice = has_volumes || before.only_executor(demand, first).is_none();
         let all = has_choice.then(|| candidates(before, demand)).into_iter().flatten();
         let mut candidates: Box<dyn Iterator<Item = _>> = match &mut self.window {
-            Some(window) => Box::new(window.turn_to(demand, &first.job, all).into_iter()),
+            Some(window) => Box::new(window.turn_to(queue, &first.job, all).into_iter()),
             None => Box::new(all.map(|(_, executor)| executor)),
         };
         let mut offers = BTreeMap::new();
@@ -246,7 +255,7 @@ impl Promised {
     fn add(&mut self, tables: &Tables, key: &TaskKey) {
         let executor =
             tables.jobs.reservations.get(key).and_then(|it| tables.fleet.get(ExecutorId(it.executor)));
-        let Some((executor, demand)) = executor.zip(tables.jobs.demand(&key.job)) else { return };
+        let Some((executor, demand)) = executor.zip(tables.jobs.next_demand(key)) else { return };
 
         let ports = demand.fixed_ports().chain(tables.own_port(key));
         self.ports.extend(ports.map(|port| (port, executor.host().to_owned())));
@@ -290,7 +299,7 @@ fn candidates<'a>(
 /// How many more tasks of a demand its project's quota allows, once all claims are redeemed.
 fn within_quota(tables: &Tables, demand: &Demand) -> usize {
     let is_own = |key: &&TaskKey| {
-        tables.jobs.demand(&key.job).is_some_and(|it| it.rules.project == demand.rules.project)
+        tables.jobs.next_demand(key).is_some_and(|it| it.rules.project == demand.rules.project)
     };
 
     let counts = projects::quota(tables, demand).iter().filter_map(|pb::Amount { name, .. }| {

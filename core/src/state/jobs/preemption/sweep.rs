@@ -72,7 +72,9 @@ impl<'a> Window<'a> {
             // The executors of all less important jobs are among the first candidates.
             let reached =
                 self.tables.jobs.demand(victim).map(|it| packed(projects::priority(self.tables, it)));
-            let mut queue = self.earlier.get(demand).copied().cloned().unwrap_or_default();
+            // The queue of a held update gets one turn for each of its two versions.
+            let served = self.queues.pop_if(|last| demand.mixed.is_some() && last.job == job.as_str());
+            let mut queue = served.or_else(|| self.earlier.get(demand).copied().cloned()).unwrap_or_default();
             queue.job = job.to_string();
             self.ceiling = queue.ceiling.max(reached).unwrap_or(i64::MAX);
             self.queues.push(queue);

@@ -2,6 +2,7 @@
 //!
 //! A job consists of tasks and of child jobs: its steps, scheduled runs or workers. It normally ends when the
 //! last of them has ended. A failure or an overdue cancellation ends it immediately, with all its parts.
+//! Only a user's retry takes a job out of `Failed` or `Canceled`.
 //!
 //! `lifecycle/job.rs` raises the events and carries out the effects.
 
@@ -24,6 +25,8 @@ pub(crate) enum Event {
     ParentCanceled,
     /// The job cannot succeed: for example, a task is out of retries, or the parent has failed.
     FatalError,
+    /// A user wants the work that has not finished to run again.
+    RetryRequested,
 }
 
 /// What has become of an idle job's work.
@@ -54,6 +57,10 @@ pub(crate) enum Effect {
     EndWithStepFailure,
     /// Send an event to the children, abandon the tasks without waiting for them, and continue as for `End`.
     Abort { children: Event },
+    /// Forget the end, and pass the request on to the tasks and the steps.
+    Reopen,
+    /// Pass the request on to the steps.
+    RetrySteps,
 }
 
 /// What a cancellation request does to the job itself.
@@ -103,6 +110,11 @@ pub(super) fn transition(state: JobState, event: Event) -> (JobState, Effect) {
             (Failed, Effect::Abort { children: Event::FatalError })
         }
 
+        (Failed | Canceled, Event::RetryRequested) => (Created, Effect::Reopen),
+        // A step may have failed while independent steps still run.
+        (Created | Running, Event::RetryRequested) => (state, Effect::RetrySteps),
+        (Unspecified | Canceling | Finished, Event::RetryRequested) => (state, Effect::Ignore),
+
         // The leader's timer may refer to an earlier job with the same id.
         (Unspecified | Created | Running, Event::CancelOverdue) => (state, Effect::Ignore),
         (Unspecified | Running | Canceling, Event::TaskStarted)
@@ -126,7 +138,8 @@ pub(super) fn is_possible(state: JobState, event: &Event) -> bool {
         | Event::Idle(_)
         | Event::CancelRequested { .. }
         | Event::CancelOverdue
-        | Event::FatalError => true,
+        | Event::FatalError
+        | Event::RetryRequested => true,
     }
 }
 

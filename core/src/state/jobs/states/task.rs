@@ -36,6 +36,8 @@ pub(crate) enum Event {
     AttemptEnded(Ending, JobState),
     /// The job no longer needs the task, and does not wait for an attempt to stop.
     Abandoned,
+    /// A user retries the task's job.
+    Retried,
 }
 
 /// Why an attempt has ended.
@@ -83,6 +85,8 @@ pub(crate) enum Effect {
     AbandonAttempt,
     /// Take the task from its executor, and record how the attempt ended.
     EndAttempt(FollowUp),
+    /// Give the task all its retries again, and let it wait for an executor.
+    Requeue,
 }
 
 /// What follows the end of an attempt.
@@ -150,6 +154,9 @@ pub(super) fn transition(state: TaskState, event: Event) -> (TaskState, Effect) 
         (Unspecified | Pending, Event::Abandoned) => (Canceled, Effect::Dequeue),
         (Assigned | Online, Event::Abandoned) => (Canceled, Effect::AbandonAttempt),
 
+        (Failed | Canceled, Event::Retried) => (Pending, Effect::Requeue),
+        (Unspecified | Pending | Assigned | Online | Finished, Event::Retried) => (state, Effect::Ignore),
+
         // Every exit raises `Started` first, because a short attempt may never be reported as running.
         (Online, Event::Started) => (state, Effect::Ignore),
         (Unspecified | Pending, Event::Started | Event::AttemptEnded(..))
@@ -166,7 +173,7 @@ pub(super) fn is_possible(state: TaskState, event: &Event) -> bool {
         Event::AttemptEnded(Ending::Refused, _) => state == Assigned,
         // `Started` precedes every exit.
         Event::AttemptEnded(Ending::Succeeded | Ending::ServiceExited(_), _) => state != Assigned,
-        Event::Started | Event::AttemptEnded(..) | Event::Abandoned => true,
+        Event::Started | Event::AttemptEnded(..) | Event::Abandoned | Event::Retried => true,
     }
 }
 

@@ -48,6 +48,9 @@ fn a_job_follows_its_table_and_diagram() {
         ("all stopped", Idle(Work::MoreExpected), &[Canceling], Canceled, End),
         ("deadline", CancelOverdue, &[Canceling], Canceled, Abort { children: ParentCanceled }),
         ("parent's deadline", ParentCanceled, open, Canceled, Abort { children: ParentCanceled }),
+        ("retry", RetryRequested, &[Failed, Canceled], Created, Reopen),
+        ("retry", RetryRequested, &[Created], Created, RetrySteps),
+        ("retry", RetryRequested, &[Running], Running, RetrySteps),
     ]);
 }
 
@@ -112,6 +115,7 @@ fn a_task_follows_its_table_and_diagram() {
         ("ended while canceling", canceling(ExecutorUnable), held, Canceled, EndAttempt(DoneAndSetAside)),
         ("abandoned", Abandoned, &[Pending], Canceled, Dequeue),
         ("abandoned", Abandoned, held, Canceled, AbandonAttempt),
+        ("job retried", Retried, &[Failed, Canceled], Pending, Requeue),
     ]);
 }
 

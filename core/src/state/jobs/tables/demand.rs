@@ -36,10 +36,13 @@ pub(crate) struct Demand {
     pub(crate) has_image: bool,
     /// Whether each task belongs to one executor.
     pub(crate) is_system: bool,
-    /// The job's tail. With one, the executor must read tails.
+    /// The part of the job's tail that concerns executors. With one, the executor must read tails.
     pub(crate) tail: Option<v2::JobDefinition>,
     /// Whether the tail has options that only an executor with a durable identity knows.
     pub(crate) needs_identity: bool,
+    /// The job, while a hold leaves some of its tasks on the previous version. They have that version's demand, and so
+    /// the job shares its queue with no other.
+    pub(crate) mixed: Option<JobId>,
     /// The encoded rules, ports and tail, by which demands are compared.
     encoded: Vec<u8>,
 }
@@ -52,7 +55,8 @@ impl Demand {
 
         let mut encoded = rules.encode_to_vec();
         encoded.extend(extension.ports.iter().flat_map(Message::encode_length_delimited_to_vec));
-        encoded.extend(specification.tail().into_iter().flat_map(Message::encode_length_delimited_to_vec));
+        let tail = specification.executor_tail();
+        encoded.extend(tail.iter().flat_map(Message::encode_length_delimited_to_vec));
 
         let [required, preferred] = specification.selectors();
         Arc::new(Self {
@@ -66,7 +70,8 @@ impl Demand {
             delays_stop: extension.stop_delay_ms != 0,
             has_image: extension.container.is_some(),
             is_system: extension.system,
-            tail: specification.tail().cloned(),
+            tail,
+            mixed: None,
             needs_identity: specification.needs_identity(),
             encoded,
             rules,
@@ -76,7 +81,9 @@ impl Demand {
     /// The demand of a job's next task.
     pub(crate) fn of(job: &Job) -> Arc<Self> {
         let mut demand = Self::new(job.specification(), job.progress().executor);
-        Arc::get_mut(&mut demand).expect("the demand is new").shunned.clone_from(&job.facts.shunned);
+        let own = Arc::get_mut(&mut demand).expect("the demand is new");
+        own.shunned.clone_from(&job.facts.shunned);
+        own.mixed = job.hold().and_then(|_| JobId::parse(&job.id));
         demand
     }
 
@@ -91,7 +98,8 @@ impl Demand {
             && self.pinned.map_or(0, |id| id.0) == job.progress().executor
             && self.shunned == job.facts.shunned
             && self.rules == *job.options().placement()
-            && self.tail.as_ref() == job.specification().tail()
+            && self.mixed.is_some() == job.hold().is_some()
+            && self.tail == job.specification().executor_tail()
     }
 
     pub(crate) fn volumes(&self) -> &[v2::VolumeMount] {
@@ -151,7 +159,12 @@ impl Ord for Demand {
                 it.needs_identity,
             )
         };
-        (plain(self), &self.encoded, &self.shunned).cmp(&(plain(other), &other.encoded, &other.shunned))
+        (plain(self), &self.encoded, &self.shunned, &self.mixed).cmp(&(
+            plain(other),
+            &other.encoded,
+            &other.shunned,
+            &other.mixed,
+        ))
     }
 }
 

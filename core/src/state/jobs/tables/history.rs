@@ -27,6 +27,7 @@ pub(crate) fn of_job(tables: &Tables, stamp: &Stamp<'_>, id: &JobId, job: &mut p
         job.events.clear();
     } else if tables.jobs.job(id).is_none_or(|old| old.state != job.state) {
         let text = match job.state() {
+            JobState::Created if tables.jobs.job(id).is_some() => "retried",
             JobState::Created | JobState::Unspecified => "created",
             JobState::Running => "running",
             JobState::Finished => "finished",

@@ -17,7 +17,7 @@ use crate::{
 };
 use imbl::{OrdMap, OrdSet};
 use pb::TaskState;
-use quorate_proto::v1 as pb;
+use quorate_proto::{v1 as pb, v2};
 use std::sync::Arc;
 
 /// The time until which a job is kept that never expires.
@@ -235,9 +235,31 @@ impl Table {
         self.demand_of(key, task).map_or(need, |demand| Need { slots: demand.slots, ..need })
     }
 
-    /// What the next task of an applied job asks for; `None` for a submitted job.
+    /// What the tasks of an applied job's current version ask for; `None` for a submitted job.
     pub(crate) fn demand(&self, job: &JobId) -> Option<&Arc<Demand>> {
         self.demands.get(&(job.clone(), 0))
+    }
+
+    /// What the next attempt of a task asks for; `None` for a task of a submitted job.
+    pub(crate) fn next_demand(&self, key: &TaskKey) -> Option<&Arc<Demand>> {
+        let current = self.demand(&key.job)?;
+        let job = current.mixed.as_ref().and_then(|id| self.job(id));
+        let held_back =
+            job.and_then(|job| self.demands.get(&(key.job.clone(), job.next_version(key.number))));
+        Some(held_back.unwrap_or(current))
+    }
+
+    /// The demand of the previous version, if tasks of this queue are held back on that.
+    pub(crate) fn held_demand(&self, queue: &Demand) -> Option<&Arc<Demand>> {
+        let id = queue.mixed.as_ref()?;
+        self.demands.get(&(id.clone(), self.job(id)?.held_version()?))
+    }
+
+    /// Whether a service starts surge tasks. During a hold they have the previous version, which must allow that too.
+    pub(crate) fn starts_first(&self, id: &JobId) -> bool {
+        let allows_it = |held: &Arc<Demand>| held.tail.as_ref().is_some_and(v2::JobDefinition::starts_first);
+        self.job(id).is_some_and(|job| job.specification().starts_first())
+            && self.demand(id).and_then(|demand| self.held_demand(demand)).is_none_or(allows_it)
     }
 
     /// What a task asks for in the version of its attempt; `None` for a task of a submitted job.
@@ -251,6 +273,15 @@ impl Record for Job {
     type Tables = Tables;
 
     fn changed(tables: &mut Tables, id: &JobId, new: Option<Self>) {
+        // The tasks of a submitted job are in other indexes than those of an applied one.
+        let mut moved = Vec::new();
+        if new.as_ref().is_some_and(|job| job.progress.is_some())
+            && tables.jobs.job(id).is_some_and(|old| old.progress.is_none())
+        {
+            moved.extend(tables.jobs.tasks(id, 0).map(|(key, task)| (key.clone(), task.clone())));
+            moved.iter().for_each(|(key, _)| Task::changed(tables, key, None));
+        }
+
         if new.as_ref().or(tables.jobs.job(id)).is_some_and(|job| job.progress.is_some()) {
             let demand = new.as_ref().map(|job| {
                 // Share the demand that the job or its parent has, if it is equal: a new one compiles regular expressions.
@@ -270,6 +301,7 @@ impl Record for Job {
         }
 
         tables.jobs.job_changed(id, new.map(Arc::new));
+        moved.into_iter().for_each(|(key, task)| Task::changed(tables, &key, Some(task)));
     }
 
     fn stored(tables: &Tables, id: &JobId) -> Option<Self> {

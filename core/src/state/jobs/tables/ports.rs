@@ -54,7 +54,11 @@ impl Table {
 impl Tables {
     /// The port that the next attempt of a task gets by its job's `first_port`.
     pub(crate) fn own_port(&self, key: &TaskKey) -> Option<u32> {
-        self.jobs.job(&key.job)?.options().own_port(key.number)
+        let job = self.jobs.job(&key.job)?;
+        let version = job.held_version().filter(|held| *held == job.next_version(key.number));
+        let held_back =
+            version.and_then(|it| self.relations.versions.get(&(key.job.clone(), it))?.specification());
+        held_back.unwrap_or_else(|| job.specification()).options().own_port(key.number)
     }
 
     /// The ports of a task that is online and ready, and not being stopped.

@@ -67,7 +67,8 @@ impl Table {
             if !is_active(job) {
                 continue;
             }
-            progress.awaits.iter().filter_map(link).for_each(|it| index(&mut self.dependents, it, delta));
+            let awaits = job.hold().map_or(&progress.awaits, |hold| &hold.awaits);
+            awaits.iter().filter_map(link).for_each(|it| index(&mut self.dependents, it, delta));
             if progress.wake_ms != 0 {
                 index(&mut self.wakes, (progress.wake_ms, id.clone()), delta);
             }

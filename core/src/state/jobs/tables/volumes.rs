@@ -90,6 +90,12 @@ impl Tables {
         demand.only_executor(task).or_else(|| self.home(demand, task))
     }
 
+    /// Whether a task could not start again, because its volumes are on a drained executor.
+    pub(crate) fn is_tied_to_drained(&self, task: &TaskKey) -> bool {
+        let home = self.jobs.next_demand(task).and_then(|demand| self.home(demand, task));
+        home.and_then(|id| self.fleet.get(id)).is_some_and(|executor| executor.drain != 0)
+    }
+
     /// Like [`only_executor`](Self::only_executor), as far as the task's volumes decide that.
     pub(crate) fn home(&self, demand: &Demand, task: &TaskKey) -> Option<ExecutorId> {
         if demand.volumes().is_empty() || demand.is_system {

@@ -46,6 +46,8 @@ impl Environment {
 
     /// Adds the job's own variables, its secrets, and those that name the attempt.
     pub(crate) fn add_own(&mut self, attempt: &TaskAttempt, secrets: &[(String, OsString)]) {
+        // A job may have had a variable of this name before the executor provided it.
+        attempt.definition.tasks.into_iter().for_each(|tasks| self.set("QUORATE_TASKS", tasks.to_string()));
         attempt.definition.environment.iter().for_each(|pair| self.set(&pair.name, &pair.value));
         secrets.iter().for_each(|(name, value)| self.set(name, value));
 

@@ -133,7 +133,8 @@ impl Tree {
     fn sum(&self, root: Root) -> Counts {
         let (Root::Guard(first) | Root::Container(first)) = root;
         let mut due = vec![first.as_raw_pid()];
-        let mut sum = Counts::default();
+        let mut ticks = 0;
+        let mut resident = Vec::new();
 
         // Ids that were reused during the reading could make a circle.
         for _ in 0..self.counts.len() {
@@ -141,12 +142,24 @@ impl Tree {
             let own = self.counts.get(&id).copied().unwrap_or_default();
             let is_guard = matches!(root, Root::Guard(guard) if guard.as_raw_pid() == id);
 
-            sum.ticks += own.ticks;
-            sum.bytes += if is_guard { 0 } else { own.bytes };
+            ticks += own.ticks;
+            resident.extend((!is_guard).then_some((id, own.bytes)));
             due.extend(self.children.get(&id).into_iter().flatten());
         }
-        sum
+
+        // The kernel walks all pages to divide the shared ones, and a single process shares none with itself.
+        let is_shared = resident.len() > 1;
+        let share = |(id, bytes)| is_shared.then(|| proportional_bytes(id)).flatten().unwrap_or(bytes);
+        Counts { ticks, bytes: resident.into_iter().map(share).sum() }
     }
+}
+
+/// The resident memory of a process, with each page divided by the number of processes that map it. `None`: the process
+/// has ended, or the executor may not inspect it.
+fn proportional_bytes(id: i32) -> Option<u64> {
+    let totals = fs::read_to_string(format!("/proc/{id}/smaps_rollup")).ok()?;
+    let kib = totals.lines().find_map(|line| line.strip_prefix("Pss:"))?;
+    Some(kib.split_whitespace().next()?.parse::<u64>().ok()? * 1024)
 }
 
 /// The parent and the counts of a process, by the numbers that proc_pid_stat(5) gives its fields.

@@ -227,6 +227,23 @@ pub(crate) fn stateful_jobs(draft: &mut Draft) {
     }
 }
 
+/// Services with canaries and new dependencies, and pipelines. A second user promotes and retries them.
+pub(crate) fn releases(draft: &mut Draft) {
+    prepare(draft, 3);
+
+    let (author, operator) = (draft.client(), draft.client());
+    let mix = draft
+        .subset(&[Service, Service, Steady, Steady, Listening, System, Batch, Batch, Limited, Schedule], 40);
+    for at_ms in [vec![READY_MS; 2], draft.paced(draft.pick(&[300, 700, 1_500]))].concat() {
+        let edit = Edit::Release(draft.pick(&mix));
+        draft.act(at_ms, 0, ActionKind::EditJob { client: author, edit, luck: draft.luck() });
+    }
+    for at_ms in draft.paced(draft.pick(&[100, 400])) {
+        draft.act(at_ms, 0, ActionKind::EditJob { client: operator, edit: Edit::Act, luck: draft.luck() });
+    }
+    steps(draft, &draft.subset(&[Control, Operate, Cancel, Delete, Batch], 40), 1_500);
+}
+
 /// Users of `quorate.v1` and `quorate.v2` read, plan and apply the same jobs.
 pub(crate) fn definitions(draft: &mut Draft) {
     use Edit::{InV1, Keep, List, Remove, Scale, ScaleToZero};

@@ -15,6 +15,8 @@ use std::{
 
 /// Images whose digests are remembered.
 const PULLED_IMAGES: usize = 1_024;
+/// Earlier digests of one image that are compared with its tag, each by a request to the registry.
+const COMPARED_INDEXES: usize = 8;
 
 type Turn = Arc<tokio::sync::Mutex<()>>;
 
@@ -70,7 +72,13 @@ impl Images {
         let Ok(inspected) = engine.json(&["image", "inspect", "--", image], ENGINE_CALL).await else {
             return;
         };
-        let Some(digest) = digest_of(image, &inspected[0]) else { return };
+        let Some(digest) = digest_of(engine, image, &inspected[0]).await else {
+            tracing::warn!(
+                image,
+                "the digest of this tag is not known, so a service's version is not pinned to it"
+            );
+            return;
+        };
 
         let mut pulled = lock(&self.pulled);
         if pulled.len() >= PULLED_IMAGES {
@@ -90,14 +98,36 @@ impl Images {
     }
 }
 
-/// The digest under which the repository of a tag has an inspected image. The same image may have another in another repository.
-fn digest_of<'a>(image: &str, inspected: &'a Value) -> Option<&'a str> {
+/// The digest that a tag has in its repository. For a multi-architecture image that is the digest of the index, by which an
+/// executor of any architecture finds its own image.
+async fn digest_of<'a>(engine: ContainerEngine, image: &str, inspected: &'a Value) -> Option<&'a str> {
     let repository =
         image.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).map_or(image, |(name, _)| name);
     let listed = inspected["RepoDigests"].as_array()?.iter().filter_map(|it| it.as_str()?.split_once('@'));
 
     // Docker shortens `docker.io/library/`, and podman adds it.
-    let own =
-        Vec::from_iter(listed.filter(|(name, _)| name.ends_with(repository) || repository.ends_with(name)));
-    own.iter().find(|(_, digest)| inspected["Digest"] == *digest).or(own.first()).map(|(_, digest)| *digest)
+    let own = listed.filter(|(name, _)| name.ends_with(repository) || repository.ends_with(name));
+    let mut digests = Vec::from_iter(own.map(|(_, digest)| digest));
+    if digests.len() <= 1 {
+        return digests.pop();
+    }
+
+    // The engine lists this architecture's manifest, and each index under which it has ever pulled the image. Only the
+    // registry can tell them apart: the field `Digest` is the former in podman 5, and the oldest index in podman 4.
+    let manifest =
+        async |name: &str| engine.json(&["manifest", "inspect", "--", name], ENGINE_CALL).await.ok();
+    let index = manifest(image).await?;
+    let mut members = index["manifests"].as_array().into_iter().flatten().map(|it| &it["digest"]);
+    let own_member = members.find(|member| digests.iter().any(|digest| member == digest));
+    digests.retain(|digest| own_member.is_none_or(|member| member != digest));
+    if let [only] = digests[..] {
+        return Some(only);
+    }
+
+    for digest in digests.into_iter().take(COMPARED_INDEXES) {
+        if manifest(&format!("{repository}@{digest}")).await.is_some_and(|other| other == index) {
+            return Some(digest);
+        }
+    }
+    None
 }

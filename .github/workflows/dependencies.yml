@@ -17,7 +17,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 30
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # The tests make a network of their own.
       options: --privileged --init
     steps:

@@ -15,7 +15,7 @@ jobs:
     timeout-minutes: 240
     container:
       # Debian's etcd, Prometheus, MariaDB and Go are those that the tests and the manual name.
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # The tests make networks and mount file systems.
       options: --privileged --init --volume /dev:/dev
     strategy:

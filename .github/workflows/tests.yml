@@ -36,14 +36,14 @@ jobs:
             stages: sources databases security etcd election http jobs task-users released dependencies
     container:
       # Debian's etcd, Prometheus, MariaDB and Go are those that the tests and the manual name.
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # The tests make networks and mount file systems.
       options: --privileged --init --volume /dev:/dev
     steps:
       - uses: actions/checkout@v4
       - uses: actions/setup-node@v4
         with:
-          node-version: 22
+          node-version: 26
       - uses: mamba-org/setup-micromamba@v2
       - uses: Swatinem/rust-cache@v2
         with:

@@ -24,7 +24,6 @@ use quorate_application::Application;
 
 /// Runs the command that the arguments of the process name.
 #[doc(hidden)]
-#[must_use]
 pub fn main() -> std::process::ExitCode {
     process::take_name();
 
@@ -37,7 +36,6 @@ pub fn main() -> std::process::ExitCode {
 /// Runs the program `quorate` with your own state machine in its masters. Call this as the whole of your `main`.
 ///
 /// The program has all of Quorate's commands and settings. See `docs/guides/applications.md`.
-#[must_use]
 pub fn main_with<A: Application>() -> std::process::ExitCode {
     let application = cluster::APPLICATION.get_or_init(quorate_application::hosted::<A>);
     quorate_net::storage::survivor::examine_with(application.clone());
@@ -49,7 +47,6 @@ pub fn main_with<A: Application>() -> std::process::ExitCode {
 /// # Panics
 /// If the core was built without its feature `next-format`.
 #[doc(hidden)]
-#[must_use]
 pub fn main_with_next_format() -> std::process::ExitCode {
     use quorate_core::level::{FEATURE_LEVEL, SHIPPED_LEVEL};
     assert_ne!(FEATURE_LEVEL, SHIPPED_LEVEL, "the core has no next format: build with --workspace");

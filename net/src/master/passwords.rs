@@ -5,9 +5,7 @@ use crate::shared::{
     limits::{BCRYPT_COST, HASH_COST},
     rt,
 };
-use argon2::{
-    Argon2, Params, PasswordHash, PasswordHasher as _, PasswordVerifier as _, password_hash::SaltString,
-};
+use argon2::{Argon2, Params, PasswordHash, PasswordHasher as _, PasswordVerifier as _};
 use quorate_core::command::is_bcrypt;
 
 #[cfg(not(madsim))]
@@ -48,8 +46,7 @@ impl Scheme {
                 Ok(parts.format_for_version(bcrypt::Version::TwoA))
             }
             Self::Argon2 | Self::Bcrypt { .. } => {
-                let salt = SaltString::encode_b64(&salt).map_err(|error| error.to_string())?;
-                let hash = Argon2::from(COST).hash_password(password.as_bytes(), &salt);
+                let hash = Argon2::from(COST).hash_password_with_salt(password.as_bytes(), &salt);
                 hash.map(|hash| hash.to_string()).map_err(|error| error.to_string())
             }
         }
@@ -58,7 +55,7 @@ impl Scheme {
     /// Whether a password matches a stored hash of either scheme. Without a valid hash it takes as long as this scheme does, so
     /// that timing does not reveal which users exist.
     pub(crate) fn matches(self, password: &str, stored: &str) -> bool {
-        let is_affordable = |hash: &PasswordHash<'_>| {
+        let is_affordable = |hash: &PasswordHash| {
             Params::try_from(hash)
                 .is_ok_and(|params| u64::from(params.m_cost()) * u64::from(params.t_cost()) <= HASH_COST)
         };

@@ -343,10 +343,10 @@ pub fn decode_segment(bytes: &[u8]) -> Result<Segment, Corruption> {
     loop {
         match scan.next_batch().map_err(corruption) {
             Ok(None) => break,
-            Ok(Some(head)) => match scan.records(&head).map(owned).collect() {
-                Ok(records) => batches.push(Batch { head, records }),
-                Err(corruption) => return Err(corruption),
-            },
+            Ok(Some(head)) => {
+                let records = scan.records(&head).map(owned).collect::<Result<_, _>>()?;
+                batches.push(Batch { head, records });
+            }
             Err(corruption) => {
                 tail = Some(corruption);
                 break;

@@ -41,7 +41,7 @@ pub(super) struct Endpoint {
 impl Endpoint {
     pub(super) fn new(database: &Database, password: &str) -> Self {
         let Database { host, port, user, tls, .. } = database;
-        let file = |path: &String| Some(PathBuf::from(path)).filter(|_| !path.is_empty() && !is_pem(path));
+        let file = |path: &String| (!path.is_empty() && !is_pem(path)).then(|| PathBuf::from(path));
 
         let ssl = tls.as_ref().map(|tls| {
             let identity = file(&tls.certificate).zip(file(&tls.key));

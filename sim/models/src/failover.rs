@@ -333,8 +333,8 @@ impl Failover {
         for machine in 0..judge.settings.machines.len() as u8 {
             let held = self.leases.get(&machine);
             // The masters keep a removed executor out by the id of its data directory.
-            let clones = 0..judge.settings.cloned_machines;
-            let shares_removal = clones.contains(&machine) && clones.clone().any(|it| self.was_removed(it));
+            let mut clones = 0..judge.settings.cloned_machines;
+            let shares_removal = clones.contains(&machine) && clones.any(|it| self.was_removed(it));
             if shares_removal || self.was_removed(machine) {
                 continue;
             }

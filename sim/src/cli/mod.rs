@@ -197,7 +197,6 @@ impl ExitStatus {
 }
 
 /// Runs the command line.
-#[must_use]
 pub fn main() -> ExitCode {
     let ended = match Cli::parse().command {
         Command::Run(args) => run::run_seeds(&args),

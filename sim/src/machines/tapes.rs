@@ -30,7 +30,6 @@ impl Tapes {
     }
 
     /// Returns the sink for the tape of one run of a master.
-    #[must_use]
     pub fn sink(&self, place: u8, run: u64) -> TapeSink {
         let tapes = self.clone();
         Box::new(move |bytes| tapes.lock().entry((place, run)).or_default().extend_from_slice(bytes))

@@ -210,7 +210,7 @@ pub(crate) fn search(job: &Job, progress: impl Fn(&Summary) + Sync) -> SearchRes
         while !stop.load(Ordering::Relaxed) && job.budget.is_none_or(|budget| start.elapsed() < budget) {
             // Stops at the end, which may be the highest possible number.
             let more = |seed| (seed < job.seeds.end).then(|| seed + 1);
-            let Ok(seed) = next.fetch_update(Ordering::Relaxed, Ordering::Relaxed, more) else { return };
+            let Ok(seed) = next.try_update(Ordering::Relaxed, Ordering::Relaxed, more) else { return };
             let plan = job.level.plan_of(seed, &job.limits);
             let tapes = job.check_tapes.then(Tapes::default);
             let outcome = job.level.execute(&plan, job.oracles, tapes.clone());

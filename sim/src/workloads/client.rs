@@ -475,7 +475,7 @@ impl Client {
                 self.turn_page(PAGE_OF_EXECUTORS, last.map(|last| Bytes::from(last.to_string())));
             }
             (_, Body::ListJobs(list)) => {
-                let next = Some(Bytes::from(list.next.clone())).filter(|_| list.more);
+                let next = list.more.then(|| Bytes::from(list.next.clone()));
                 self.turn_page(PAGE_OF_JOBS, next);
             }
             (Some(Ask::List(list)), Body::List(reply)) if list.limit > 0 => {

@@ -81,7 +81,7 @@ impl<'a> Block<'a> {
     fn new(names: &Names, module: ModuleId, syntax: &'a syn::ItemImpl) -> Option<Self> {
         let mut writer = Writer::new(names, module);
         writer.of_type(&syntax.self_ty);
-        if let Some((_, path, _)) = &syntax.trait_ {
+        if let Some((path, _)) = &syntax.trait_ {
             writer.of_trait(path);
         }
 
@@ -281,7 +281,7 @@ impl<'a> Entry<'a> {
         let generics = self.writer.of_generics(&block.generics);
 
         match &block.trait_ {
-            Some((_, path, _)) => self.add_trait_impl(block, path, subject, generics),
+            Some((path, _)) => self.add_trait_impl(block, path, subject, generics),
             None => self.add_methods(block, &subject, &generics),
         }
     }

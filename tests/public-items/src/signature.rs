@@ -80,7 +80,7 @@ impl<'a> Writer<'a> {
         let mut inputs = Vec::new();
         for input in &syntax.inputs {
             inputs.push(match input {
-                FnArg::Receiver(receiver) => format!("self: {}", self.of_type(&receiver.ty)),
+                FnArg::Receiver(receiver) => format!("self: {}", self.of_type(&type_of(receiver))),
                 FnArg::Typed(parameter) => self.of_type(&parameter.ty),
             });
         }
@@ -91,14 +91,7 @@ impl<'a> Writer<'a> {
         };
         let call = format!("fn({})", inputs.join(", "));
         let generics = self.of_generics(&syntax.generics);
-        join([
-            text(&syntax.constness),
-            text(&syntax.asyncness),
-            text(&syntax.unsafety),
-            call,
-            output,
-            generics,
-        ])
+        join([text(&syntax.constness), text(&syntax.asyncness), text(&syntax.safety), call, output, generics])
     }
 
     fn write<T: Clone + ToTokens>(&mut self, syntax: &T, visit: impl FnOnce(&mut Self, &mut T)) -> String {
@@ -182,7 +175,7 @@ impl<'a> Writer<'a> {
 impl VisitMut for Writer<'_> {
     fn visit_type_mut(&mut self, syntax: &mut Type) {
         // A private alias is only a way to write its type.
-        if let Type::Path(syn::TypePath { qself: None, path }) = syntax
+        if let Type::Path(syn::TypePath { qself: None, path, .. }) = syntax
             && let Some(id) = self.plain_item(path, Namespace::Types)
             && self.names.tree.item(id).reach != Reach::Public
             && let Item::Type(alias) = &self.names.tree.item(id).syntax
@@ -232,6 +225,18 @@ pub(crate) fn foreign_name(path: &[String]) -> String {
 pub(crate) fn last_step(path: &str) -> &str {
     let before_arguments = path.split('<').next().unwrap_or(path);
     before_arguments.rfind("::").map_or(path, |at| &path[at + 2..])
+}
+
+/// The type of `self`, also where the short form leaves it out.
+fn type_of(receiver: &syn::Receiver) -> Type {
+    match &receiver.kind {
+        syn::ReceiverKind::Value => syn::parse_quote!(Self),
+        syn::ReceiverKind::Reference(_, lifetime, mutability) => {
+            syn::parse_quote!(&#lifetime #mutability Self)
+        }
+        syn::ReceiverKind::Typed(_, written) => (**written).clone(),
+        _ => panic!("the receiver `{}` is of an unknown kind", text(receiver)),
+    }
 }
 
 /// The parts that are not empty, with spaces between them.

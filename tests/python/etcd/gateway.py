@@ -190,6 +190,6 @@ def suite(program: pathlib.Path, _: pathlib.Path, calls: int = CALLS) -> list[Ro
         passed = library(member)
         probes(cluster, member)
     return [
-        Row("Python's `etcd3gw`", "2.4.2", "status, members, keys, transactions, leases, watch, lock", passed, ""),
+        Row("Python's `etcd3gw`", "2.8.0", "status, members, keys, transactions, leases, watch, lock", passed, ""),
         Row("JSON over HTTP", "", "random ranges, writes, transactions and compactions, compared with etcd 3.5.1", calls, ""),
     ]

@@ -41,7 +41,7 @@ pub(crate) const MICROMAMBA: Need = Need::Other {
     advice: "it needs `micromamba`, for programs of conda-forge",
 };
 pub(crate) const NPM: Need =
-    Need::Other { probe: "command -v npm", advice: "it needs Node.js 20.19 or newer, with npm" };
+    Need::Other { probe: "command -v npm", advice: "it needs Node.js 26 or newer, with npm" };
 pub(crate) const OPENSSL: Need = package("command -v openssl", "openssl");
 pub(crate) const PROTOC: Need = package(
     "command -v protoc && test -e /usr/include/google/protobuf/descriptor.proto",

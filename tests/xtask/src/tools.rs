@@ -197,17 +197,18 @@ fn build_tests_of_etcd_client(version: &str, place: &Path) -> Outcome {
     let text = fs::read_to_string(&manifest).map_err(at(&manifest))?;
     fs::write(&manifest, text + "\n[workspace]\n").map_err(at(&manifest))?;
 
-    cargo("test --quiet --locked --no-run --test client --test namespace --target-dir target")
+    let messages = cargo("test --quiet --locked --no-run --test client --test namespace --target-dir target")
+        .args(["--message-format", "json-render-diagnostics"])
         .env("CARGO_PROFILE_DEV_DEBUG", "false")
         .current_dir(&sources)
-        .run()?;
+        .read()?;
+    let executables = messages.split(r#""executable":""#).skip(1).filter_map(|rest| rest.split('"').next());
 
     for test in ["client", "namespace"] {
-        let is_it = |name: &str| name.starts_with(&format!("{test}-")) && !name.contains('.');
-        let built = files_in(&sources.join("target/debug/deps"), is_it)?
-            .pop()
-            .ok_or(format!("{test} is not built"))?;
-        fs::rename(&built, place.join(test)).map_err(at(&built))?;
+        let is_it =
+            |path: &&str| path.rsplit('/').next().is_some_and(|name| name.starts_with(&format!("{test}-")));
+        let built = Path::new(executables.clone().find(is_it).ok_or(format!("{test} is not built"))?);
+        fs::rename(built, place.join(test)).map_err(at(built))?;
     }
     fs::remove_dir_all(&sources).map_err(at(&sources))
 }

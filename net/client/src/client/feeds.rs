@@ -15,7 +15,6 @@ impl Client {
     ///
     /// The stream ends with an error if no master answers within the deadline of the options, and with `Stale` if the reader is
     /// so far behind that its messages are not kept any more.
-    #[must_use]
     pub fn watch_feed(&self, request: pb::ReadFeedRequest) -> ClientStream<pb::ReadFeedReply> {
         let watch = Watch { client: self.clone(), request, open: None, begun: false };
         stream::try_unfold(watch, |mut watch| async move { Ok(Some((watch.next().await?, watch))) }).boxed()

@@ -101,7 +101,6 @@ impl Client {
 
     /// The changes of keys, each once and in order. The first item has no events: it says that the watch has begun. If the master
     /// fails, the watch continues at another one. It ends with `Stale` if its next revision is compacted.
-    #[must_use]
     pub fn watch(&self, request: WatchCreateRequest) -> ClientStream<WatchResponse> {
         let start_revision = request.start_revision.max(0);
         let request =

@@ -43,7 +43,6 @@ impl Client {
     /// # Ok(())
     /// # }
     /// ```
-    #[must_use]
     pub fn watch_job(&self, id: &str) -> ClientStream<pb::JobStatus> {
         let watch =
             Watch { inner: Arc::clone(&self.inner), id: id.to_owned(), open: None, last: None, ended: false };

@@ -380,12 +380,11 @@ export function jobView(id) {
   const extent = new Extent();
   const details = new Details(id);
   const versions = new Versions();
-  /** @type {Table<typeof tasks[0]>} */
   const table = new Table({
     title: "Tasks",
     none: "No tasks.",
     pageRows: 10,
-    key: (task) => String(task.number),
+    key: (/** @type {typeof tasks[0]} */ task) => String(task.number),
     text: (task) => `${task.number} ${word(task.state)} ${task.waits} ${lastEnd(task)}`,
     columns: [
       { title: "Task", cell: (task) => String(task.number), order: (task) => task.number },

@@ -201,7 +201,7 @@ impl<'ast> Visit<'ast> for Finder<'_> {
     }
 
     fn visit_arm(&mut self, arm: &'ast syn::Arm) {
-        if let Some((_, guard)) = &arm.guard {
+        if let syn::Pat::Guard(syn::PatGuard { guard, .. }) = &arm.pat {
             self.make_false(guard);
             self.make_true(guard);
         }

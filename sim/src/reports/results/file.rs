@@ -50,7 +50,7 @@ impl ResultFile {
     /// Removes an incomplete last line, whose writer was killed: otherwise the file could not be read. Returns what must be written before
     /// new lines.
     fn mend(&mut self) -> std::io::Result<Vec<u8>> {
-        let mut last = [b'\n'];
+        let mut last = *b"\n";
         if self.file.metadata()?.len() > 0 {
             self.file.seek(SeekFrom::End(-1))?;
             self.file.read_exact(&mut last)?;

@@ -144,8 +144,7 @@ impl SimulatedClient {
 
         let has_ended = ends.is_some_and(|end| end < self.simulation.now());
         let about = format!("a token of password {password} that ends at {ends:?}");
-        let is_settled =
-            self.read_as(Login::token(text), Some(*password).filter(|_| !has_ended), &about).await;
+        let is_settled = self.read_as(Login::token(text), (!has_ended).then_some(*password), &about).await;
 
         let ends = &mut self.tokens[place].ends;
         if !has_ended {

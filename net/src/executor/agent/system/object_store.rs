@@ -172,7 +172,7 @@ impl ObjectStore {
                     id,
                     tags.iter().map(String::as_str),
                 );
-                let (url, body) = (action.sign(SIGNED), action.body());
+                let (url, body) = (action.sign(SIGNED), action.body().map_err(io::Error::other)?);
                 self.request(|| self.agent.post(url.as_str()).send(&body)).map(drop)
             });
 

@@ -104,7 +104,7 @@ impl Etcd {
     }
 
     pub(super) async fn user_add(&self, request: etcd::AuthUserAddRequest) -> Answer<AuthResponse> {
-        let password = Some(request.password).filter(|_| !request.options.unwrap_or_default().no_password);
+        let password = (!request.options.unwrap_or_default().no_password).then_some(request.password);
         self.change_users(Change::AddUser(
             self.hashed(request.name, password, &request.hashed_password).await?,
         ))
@@ -118,7 +118,7 @@ impl Etcd {
         // From etcd 3.5 on, a change to nothing leaves a user whom no password logs in.
         let is_removed =
             request.password.is_empty() && request.hashed_password.is_empty() && self.keeps_etcd_formats();
-        let password = Some(request.password).filter(|_| !is_removed);
+        let password = (!is_removed).then_some(request.password);
 
         let password = self.hashed(request.name, password, &request.hashed_password).await?;
         self.change_users(Change::SetPassword(password)).await

@@ -426,7 +426,7 @@ async fn remove(engine: ContainerEngine, name: &str, limit: Duration) -> bool {
 fn open_to_all(files: &Path) -> io::Result<()> {
     for entry in WalkDir::new(files) {
         let entry = entry?;
-        let is_executable = entry.metadata()?.permissions().mode() & 0o100 != 0;
+        let is_executable = fs::symlink_metadata(entry.path())?.permissions().mode() & 0o100 != 0;
         fs::set_permissions(entry.path(), Permissions::from_mode(if is_executable { 0o755 } else { 0o644 }))?;
     }
     Ok(())

@@ -64,13 +64,11 @@ const REAP_SECONDS: i64 = 1;
 ///
 /// Must run in a process of its own with one thread: it reaps every child that it has. Exit code 0 if the task was
 /// started, 1 if not, 2 if the arguments are wrong.
-#[must_use]
 pub fn run_guard(arguments: &[String]) -> ExitCode {
     run_guard_os(&Vec::from_iter(arguments.iter().map(OsString::from)))
 }
 
 /// Like [`run_guard`], for a command whose words need not be UTF-8.
-#[must_use]
 pub fn run_guard_os(arguments: &[OsString]) -> ExitCode {
     let Some((terms, argv)) = arguments.split_first() else { return ExitCode::from(2) };
     let (Some(terms), Some((program, rest))) = (terms.to_str().and_then(Terms::parse), argv.split_first())

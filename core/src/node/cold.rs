@@ -18,6 +18,11 @@ use quorate_proto::{
     v1::{self as pb, client_reply::Body, keys_request::Call},
 };
 
+/// Whether a query is refused for lack of a value. An application reads none, and is unavailable for a reason of its own.
+pub(super) fn lacks_value(request: &Request, response: &Response) -> bool {
+    !matches!(request.query(), Query::QueryApplication(_)) && missing_value(&response.reply).is_some()
+}
+
 /// What is to be done with values from files.
 #[derive(Clone, Debug)]
 pub(super) enum Task {
@@ -134,7 +139,7 @@ impl ColdWork {
         let (outcome, is_complete) = match &self.task {
             Task::Query { caller, request, time } => {
                 let mut response = state.query_as(caller, request.query(), *time);
-                let is_complete = missing_value(&response.reply).is_none();
+                let is_complete = !lacks_value(request, &response);
                 // Clients repeat a request that is unavailable, and would only learn that their time is over.
                 if let (Some(Body::Refusal(refusal)), false) = (&mut response.reply.body, is_complete) {
                     refusal.set_code(pb::RefusalCode::Precondition);

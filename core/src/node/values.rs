@@ -3,7 +3,7 @@
 use super::{
     Node, Refused,
     callers::Caller,
-    cold::{ColdResult, ColdWork, Outcome, Task, Unproposed},
+    cold::{ColdResult, ColdWork, Outcome, Task, Unproposed, lacks_value},
     fetch::Fetches,
     refuse::{refusal, refused},
     slow_reads::OpenReads,
@@ -18,7 +18,7 @@ use crate::{
     limits::{COLD_ANSWERS, COLLECT_PAUSE_MS, HELD_STATE_PARTS, UNSTORED_BYTES},
     mark::{self, CodePath},
     query::Response,
-    state::{Reach, StoredValues, ValueError, missing_value},
+    state::{Reach, StoredValues, ValueError},
     types::{ClusterTime, Now, Time},
 };
 use core::time::Duration;
@@ -166,7 +166,7 @@ impl Node {
         response: Response,
         (caller, request, time): (Caller, Request, ClusterTime),
     ) {
-        if self.values.checkpoint_bytes.is_none() || missing_value(&response.reply).is_none() {
+        if self.values.checkpoint_bytes.is_none() || !lacks_value(&request, &response) {
             return self.answer_from_state(requester, response);
         }
 

@@ -105,6 +105,22 @@ fn a_restored_application_takes_no_command_before_it_has_heard_of_the_restore() 
 }
 
 #[test]
+fn a_query_that_waits_for_the_restore_is_not_mistaken_for_one_that_lacks_a_value() {
+    let client = start(1);
+    let node = &client.cluster.nodes[&NodeId(1)];
+    let state = node.state.clone().inherited(&crate::state::RestoreParams::default()).unwrap();
+    let query = message!(v2::QueryApplicationRequest { query: "null".to_owned() });
+    let request = wire::Request::V2(Box::new(query.into()));
+
+    let response = state.query_as(&Default::default(), request.query(), state.time());
+    assert!(
+        matches!(&response.reply.body, Some(Reply::Refusal(it)) if it.code() == pb::RefusalCode::Unavailable),
+        "{response:?}"
+    );
+    assert!(!cold::lacks_value(&request, &response));
+}
+
+#[test]
 fn a_cluster_with_an_application_cannot_be_downgraded() {
     let mut client = start(1);
     let request = pb::HoldLevelRequest { request_id: client.next_id(), most: V2_LEVEL };

@@ -176,8 +176,8 @@ impl State {
     }
 }
 
-/// Why the state has refused a request, if that is for lack of a value. It has no other reason to be unavailable. After an entry
-/// that is refused like this, the state is no longer that of the other masters.
+/// Why the state has refused a request, if that is for lack of a value. Only a query of the application has another reason to
+/// be unavailable. After an entry that is refused like this, the state is no longer that of the other masters.
 pub(crate) fn missing_value(reply: &pb::ClientReply) -> Option<&str> {
     let Some(pb::client_reply::Body::Refusal(refusal)) = &reply.body else { return None };
     (refusal.code() == pb::RefusalCode::Unavailable).then_some(&refusal.message)

@@ -58,6 +58,8 @@ pub struct Jobs {
     cancels: BTreeMap<JobId, u64>,
     /// The entry that has last retried each job.
     retried: BTreeMap<JobId, Index>,
+    /// The entries that have retried a job which had ended below [`SAFEGUARDS_LEVEL`].
+    unguarded_retries: BTreeMap<String, Vec<Index>>,
     /// Unused, and kept because earlier releases have it.
     pub ends_at: Option<Index>,
 }
@@ -91,6 +93,13 @@ impl Jobs {
         let before = &history[..history.partition_point(|(from, _)| *from <= index)];
         let gone = before.iter().rposition(|(_, state)| state.is_none()).map_or(0, |place| place + 1);
         before.get(gone).map_or(Index(0), |(from, _)| *from)
+    }
+
+    /// The entry from which on the attempts of a task exclude each other. Below [`SAFEGUARDS_LEVEL`], the masters forget
+    /// the attempts of a job that has ended, so a later retry cannot wait for them.
+    pub(crate) fn exclusive_since(&self, id: &str, index: Index) -> Index {
+        let retries = self.unguarded_retries.get(id).into_iter().flatten().filter(|at| **at <= index);
+        retries.copied().fold(self.created(id, index), Index::max)
     }
 
     fn job_now(&self, id: &str) -> Option<JobState> {
@@ -226,7 +235,11 @@ impl Jobs {
                 continue;
             }
             self.retried.insert(own.clone(), index);
-            self.history.entry(own.to_string()).or_default().push((index, Some(JobState::Created)));
+            let history = self.history.entry(own.to_string()).or_default();
+            if history.last().map(|(ended, _)| *ended) < self.safeguarded_since {
+                self.unguarded_retries.entry(own.to_string()).or_default().push(index);
+            }
+            history.push((index, Some(JobState::Created)));
 
             for (key, _) in state.tasks(own) {
                 let task = self.tasks.get_mut(key).filter(|task| task.state() != TaskState::Finished);

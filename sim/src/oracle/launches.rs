@@ -166,6 +166,8 @@ impl Template {
         let time = given.environment.iter().find(|it| it.name == RUN_TIME).map(|it| it.value.clone());
         let has_time = match self.time {
             Some(second) => time == Some(format!("1970-01-01T00:00:{second:02}Z")),
+            // A job that is copied from a run keeps that run's time.
+            None if self.specification.environment.iter().any(|it| it.name == RUN_TIME) => time.is_some(),
             None => time.is_some() == (given.r#type() == pb::JobType::Batch && given.options.is_some()),
         };
         ledger.check(Invariant::RunsAsSent, has_time, || {

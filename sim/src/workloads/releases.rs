@@ -63,7 +63,14 @@ pub(crate) fn act(draws: &mut Rng, jobs: &[pb::JobStatus], tail: &v2::ReplyTail)
     Some(match kind {
         0..3 => Request::V2(message!(v2::PromoteJobRequest { id: id }).into()),
         3..7 => Request::V2(message!(v2::RetryJobRequest { id: id }).into()),
-        7 => Request::V2(message!(v2::RunJobRequest { id: id, time: Some(draws.range(0, 59)) }).into()),
+        7 => {
+            let second = draws.range(0, 59);
+            let color = pb::Pair { name: "COLOR".to_owned(), value: "green".to_owned() };
+            let parameters = Vec::from_iter(second.is_multiple_of(3).then_some(color));
+            Request::V2(
+                message!(v2::RunJobRequest { id: id, time: Some(second), parameters: parameters }).into(),
+            )
+        }
         _ => Request::V1(variations::request_about(draws, &id)?),
     })
 }

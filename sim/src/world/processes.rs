@@ -154,7 +154,8 @@ impl World {
         self.count("process started");
         if let Some(oracles) = self.oracles.as_mut().filter(|_| !self.unleased.contains(&attempt)) {
             // An epoch is a log index, so it shows which job of this name the attempt belongs to.
-            let created = oracles.reference.jobs.created(attempt.task.job.as_str(), Index(attempt.epoch.0));
+            let created =
+                oracles.reference.jobs.exclusive_since(attempt.task.job.as_str(), Index(attempt.epoch.0));
             let seen =
                 ProcessReport { serial, machine: place, executor: id, slots: self.plan.executors.slots };
             oracles.process_rules.up(&mut self.ledger, seen, &attempt, created);

@@ -125,13 +125,17 @@ impl World {
         if answers::needs_confirmation(request) {
             self.deposed(at, (waiting.quorum_term, waiting.asked), reply);
         }
-        limit_refusals::check_answer(
-            &mut self.ledger,
-            &self.masters[at],
-            request,
-            (reply, reason),
-            &self.plan.masters.flow(at),
-        );
+        // A leader may pass on the late refusal of a predecessor, to which it had forwarded the request.
+        if self.masters[at].node.as_ref().is_some_and(|node| node.raft().term() <= waiting.quorum_term) {
+            let flow = self.plan.masters.flow(at);
+            limit_refusals::check_answer(
+                &mut self.ledger,
+                &self.masters[at],
+                request,
+                (reply, reason),
+                &flow,
+            );
+        }
         if reason == pb::RefusalReason::NotProposed
             && let (Some(oracles), Some(Ask::Keys(call))) = (&mut self.oracles, &waiting.request.body)
         {

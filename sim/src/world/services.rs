@@ -51,9 +51,14 @@ impl World {
                 let mut own = executor.processes.values().filter(|it| it.attempt == *id);
                 own.any(|it| it.hosted.as_ref().is_some_and(|hosted| hosted.is_master.is_some()))
             };
+            // A process may also exit during the handover. The new program then reports its end.
+            let has_exited = |id: &AttemptId| {
+                executor.processes.values().all(|it| it.attempt != *id)
+                    && agent.attempts().any(|new| new.0 == *id)
+            };
             let lost = before
                 .iter()
-                .filter(|old| !has_broker(&old.0))
+                .filter(|old| !has_broker(&old.0) && !has_exited(&old.0))
                 .find(|old| old.1 != pb::AttemptPhase::Parked && !agent.attempts().any(|new| new == **old));
             let is_late = executor.lease_until <= now.time;
             self.ledger.check(Invariant::RunsOn, lost.is_none() || is_late, || {

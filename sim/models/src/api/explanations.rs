@@ -38,8 +38,8 @@ pub(super) fn check(judge: &mut Judge<'_>, state: &State, touched: &[RecordId]) 
         errors.extend(wrong_reason(state, job, task, &status.waiting));
         errors.extend(has_history.then(|| wrong_attempts(task)).flatten());
     }
-    if job.progress.is_some() {
-        errors.extend(has_history.then(|| wrong_events(state, job)).flatten());
+    if has_history {
+        errors.extend(wrong_events(state, job));
         errors.extend(wrong_plan(state, id, job, &status.tasks));
     }
     judge.check(Promise::ExplanationTrue, errors.is_empty(), || format!("job {id}: {}", errors.join("; ")));

@@ -114,6 +114,12 @@ impl Attempt {
         self.process?.ready_at
     }
 
+    /// A JobMaster or a worker ends with its executor's program, even in an upgrade that other tasks survive.
+    pub(super) fn may_have_lost_broker(&self, judge: &Judge<'_>) -> bool {
+        let is_disturbed = |it: Process| judge.calm.undisturbed_machine(it.machine) >= self.assigned_at;
+        self.file.is_custom && self.process.is_some_and(is_disturbed)
+    }
+
     /// Whether the attempt may have been online for longer than its `task_time_limit`.
     pub(super) fn may_have_timed_out(&self, judge: &Judge<'_>) -> bool {
         let limit = self.file.task_time_limit.filter(|_| self.online_at.is_some());

@@ -355,8 +355,17 @@ impl Jobs {
                 }
             }
             Accepted::Apply { job } | Accepted::Control { job, .. } => {
+                let has_given_up =
+                    |it: &Job| matches!(it.status.state, JobState::Failed | JobState::Canceled);
+                let may_await_in_vain =
+                    matches!(request, Accepted::Apply { .. }) && self.jobs.values().any(has_given_up);
+
                 let Some(job) = JobId::parse(job).and_then(|id| self.jobs.get_mut(&id)) else { return };
                 job.reconfigured_at = judge.now;
+                // A version whose dependency has failed is rolled back in the same entry, so no status shows it.
+                if may_await_in_vain && job.level >= V2_LEVEL {
+                    job.end_backoffs(false);
+                }
                 if matches!(request, Accepted::Control { action: JobAction::Restart, .. }) {
                     (job.restart_ordered, job.restart_allowed) = (index, index);
                     job.end_backoffs(job.level >= V2_LEVEL);

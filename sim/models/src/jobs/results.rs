@@ -185,7 +185,11 @@ impl Ending<'_> {
     ) {
         let Some((process, (_, exit))) = attempt.process.and_then(|it| Some((it, it.exit?))) else { return };
         let is_disturbed = judge.calm.undisturbed(Scope::Executor(process.machine)) >= attempt.assigned_at;
-        if is_disturbed || attempt.may_stop || attempt.may_have_timed_out(judge) {
+        if is_disturbed
+            || attempt.may_stop
+            || attempt.may_have_timed_out(judge)
+            || attempt.may_have_lost_broker(judge)
+        {
             return;
         }
 

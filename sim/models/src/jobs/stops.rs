@@ -123,8 +123,6 @@ pub(super) fn check_signal(
         || judge.calm.undisturbed(Scope::Executor(process.machine)) >= attempt.assigned_at
         || (has_lapsed && !attempt.file.outlives_lease)
         || registration.is_some_and(|it| it.is_rejected);
-    let has_lost_broker =
-        attempt.file.is_custom && judge.calm.undisturbed_machine(process.machine) >= attempt.assigned_at;
 
     // The end of its executor's process is no cause to stop a task that can survive that.
     let survives = judge.settings.keeps_survivors
@@ -136,7 +134,7 @@ pub(super) fn check_signal(
 
     let has_cause = (may_be_killed && (attempt.may_kill || !survives))
         || attempt.may_stop
-        || has_lost_broker
+        || attempt.may_have_lost_broker(judge)
         || process.may_be_unhealthy
         // A task that a disconnected executor has restarted must be healthy when the executor reconnects.
         || (attempt.was_relaunched && (process.ready_at.is_none() || process.adopted_at.is_some()))

@@ -415,7 +415,7 @@ fn is_missed(step: &Step<'_>, placed: &Contender<'_>) -> bool {
 
     step.after.feature_level() >= V2_LEVEL
         && placed.specification.r#type() == pb::JobType::Service
-        && (has_run || placed.key.number >= placed.specification.own_tasks())
+        && (has_run || placed.key.number >= placed.job.specification().own_tasks())
 }
 
 /// Whether no executor that a task prefers to its own had room for it.

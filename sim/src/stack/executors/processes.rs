@@ -191,7 +191,8 @@ impl World {
         self.count("process started");
         self.tell_executor(at, "up", || attempt.to_string());
         // An epoch is a log index, so it shows which job of this name the attempt belongs to.
-        let created = self.commits.reference.jobs.created(attempt.task.job.as_str(), Index(attempt.epoch.0));
+        let created =
+            self.commits.reference.jobs.exclusive_since(attempt.task.job.as_str(), Index(attempt.epoch.0));
         let (executor, slots) = (self.executors[at].id, self.plan.executors.slots);
         let seen = ProcessReport { serial, machine: at as u8, executor, slots };
         self.process_rules.up(&mut self.ledger, seen, &attempt, created);

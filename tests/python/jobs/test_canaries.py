@@ -42,6 +42,15 @@ def test_canaries_wait_for_their_promotion_beyond_the_deadline(fleet, order):
     assert versions(fleet) == [2, 2, 2]
 
 
+def test_a_plan_says_what_a_change_of_the_canaries_does_to_a_waiting_update(fleet):
+    deploy(fleet, "new")
+    waiting = fleet("job export web")
+    for canaries, wanted in [("canaries = 2", "would continue on 2 of 3 tasks"), ("canaries = 0", "would be promoted")]:
+        here("web.toml").write_text(waiting.replace("canaries = 1", canaries))
+        plan = fleet(f"job plan {here('web.toml')}")
+        assert wanted in plan and "no task replaced" not in plan, plan
+
+
 def test_canaries_are_promoted_after_their_healthy_time(fleet):
     deploy(fleet, "$(date +%s%3N)", promote_after="2s")
     first, second, _ = map(int, lines("log", 6)[3:])

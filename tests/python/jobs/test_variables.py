@@ -61,3 +61,15 @@ def test_files_of_values_as_people_save_them(tmp_path, name, content):
 
     checked = run(PROGRAM, "-o", "json", "job", "check", "--offline", tmp_path, "--var-file", tmp_path / name)
     has(checked.stdout, "1.10:${port.http}")
+
+
+@pytest.mark.parametrize(
+    ("name", "content"), [("v.yaml", "value:"), ("v.yaml", "value: ~"), ("v.json", '{"value": null}')]
+)
+def test_a_null_is_no_value(tmp_path, name, content):
+    (tmp_path / name).write_text(content)
+    (tmp_path / "job.json").write_text(json.dumps(TEMPLATE))
+
+    checked = run(PROGRAM, "job", "check", "--offline", tmp_path, "--var-file", tmp_path / name, check=False)
+    assert checked.returncode == 2
+    has(checked.stderr, f"{name}, line 1: value: it has no value")

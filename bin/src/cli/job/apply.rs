@@ -140,7 +140,7 @@ impl Files {
 fn parse_run_time(text: &str) -> Result<u64, String> {
     let time = text.parse::<jiff::Timestamp>().or_else(|_| format!("{text}T00:00:00Z").parse());
     time.ok().and_then(|time| u64::try_from(time.as_second()).ok()).ok_or_else(|| {
-        format!("`{text}` is not a time since 1970: write 2026-01-31, 2026-01-31T02:30:00Z or 2026-01-31T03:30:00+01:00")
+        format!("`{text}` is not a date or a time with an offset, from 1970 on: write 2026-01-31, 2026-01-31T02:30:00Z or 2026-01-31T03:30:00+01:00")
     })
 }
 
@@ -330,6 +330,8 @@ struct Plan {
     /// `None`: there is no such job yet.
     current: Option<Kept>,
     wanted: Kept,
+    /// Whether the change alters the canaries of an update that has some now.
+    alters_canaries: bool,
     /// These two have the file and the line that they refer to.
     warnings: Vec<String>,
     notes: Vec<String>,
@@ -361,8 +363,21 @@ async fn plan(cluster: &Client, job: &JobFile, jobs: &[JobFile]) -> Result<Plan,
         return Err(ClientError::Refused { code: RefusalCode::Unspecified, message });
     };
 
+    let canaries = |tail: Option<&JobDefinition>| {
+        tail.and_then(|it| it.update).map(|it| (it.canaries, it.promote_after_ms)).unwrap_or_default()
+    };
+    let mut alters_canaries = false;
+    if change.effect() == JobEffect::Updated
+        && canaries(tail.of_job(&job.id)) != canaries(tail.wanted.as_ref())
+    {
+        let status = pb::GetJobRequest { id: job.id.clone(), ..Default::default() };
+        let (_, now) = cluster::call_with_tail(cluster, status).await?;
+        alters_canaries = now.hold_of(&job.id).is_some_and(|hold| !hold.canaries.is_empty());
+    }
+
     Ok(Plan {
         change,
+        alters_canaries,
         current: plan.current.map(|current| (*current, tail.of_job(&job.id).cloned())),
         wanted: (*wanted, tail.wanted),
         warnings: plan.warnings.iter().map(|text| job.located(text)).collect(),
@@ -467,11 +482,15 @@ fn print_change(
     }
 }
 
-/// What a rolling update with canaries would do first.
-fn canaries(Plan { change, wanted: (wanted, tail), .. }: &Plan) -> Option<String> {
+/// What a rolling update with canaries would do next.
+fn canaries(Plan { change, wanted: (wanted, tail), alters_canaries, .. }: &Plan) -> Option<String> {
     let update = tail.as_ref().and_then(|tail| tail.update).unwrap_or_default();
     let canaries = update.canaries.min(wanted.tasks);
-    if change.effect() != JobEffect::Rolling || canaries == 0 {
+    if canaries == 0 {
+        return alters_canaries
+            .then(|| "its canaries would be promoted, and its remaining tasks replaced".to_owned());
+    }
+    if change.effect() != JobEffect::Rolling && !alters_canaries {
         return None;
     }
 
@@ -479,10 +498,8 @@ fn canaries(Plan { change, wanted: (wanted, tail), .. }: &Plan) -> Option<String
         0 => format!("you run `quorate job promote {}`", change.id),
         ms => format!("they have stayed healthy for another {}", format_duration(Duration::from_millis(ms))),
     };
-    Some(format!(
-        "it would start on {canaries} of {} tasks as canaries, and wait until {promotion}",
-        wanted.tasks
-    ))
+    let begins = if *alters_canaries { "its update would continue" } else { "it would start" };
+    Some(format!("{begins} on {canaries} of {} tasks as canaries, and wait until {promotion}", wanted.tasks))
 }
 
 fn print_plan(plan: &Plan, format: Format) -> Result<(), Failure> {
@@ -515,7 +532,9 @@ fn print_plan(plan: &Plan, format: Format) -> Result<(), Failure> {
             "job {} would roll to version {}, replacing its tasks {parallel} at a time",
             change.id, change.version
         ),
-        JobEffect::Updated => format!("job {} would be updated, and no task replaced", change.id),
+        JobEffect::Updated if !plan.alters_canaries => {
+            format!("job {} would be updated, and no task replaced", change.id)
+        }
         effect => format!("job {} would be {}", change.id, word(effect)),
     })?;
 

@@ -3,7 +3,7 @@
 use super::{
     mistakes::FOREIGN_KEYS,
     selector,
-    substitution::substitute,
+    substitution::{substitute, unused},
     variables::{Values, Variables},
 };
 use crate::{
@@ -36,6 +36,9 @@ use std::{
     io::Read as _,
     path::{Path, PathBuf},
 };
+
+/// The environment variable that holds the logical time of a run.
+pub(super) const RUN_TIME: &str = "QUORATE_RUN_TIME";
 
 /// Parts of the API's field names, and what a job file has in their place.
 const RENAMED: [(&str, &str); 7] = [
@@ -113,12 +116,23 @@ pub(crate) fn of_documents<'a>(
             continue;
         }
 
+        let unused = variables.iter().flat_map(|variables| unused(&nodes, variables));
+        let mut warnings = Vec::from_iter(unused.map(|name| {
+            harmless(&format!(
+                "{}: nothing refers to the variable {name}; if it is a key of the job, move it out of `variables`",
+                path.display()
+            ))
+        }));
+
         for node in nodes {
             match one(path, node, variables.as_ref()) {
                 Ok(job) if jobs.iter().any(|other| other.id == job.id) => {
                     errors.push(job.located(&format!("id is {:?}: an earlier job has it", job.id)));
                 }
-                Ok(job) => jobs.push(job),
+                Ok(mut job) => {
+                    job.warnings.append(&mut warnings);
+                    jobs.push(job);
+                }
                 Err(found) => errors.extend(found),
             }
         }
@@ -188,6 +202,12 @@ fn one(path: &Path, mut node: Node, variables: Option<&Variables>) -> Result<Job
     let mut job = JobFile { path: path.to_owned(), id, definition, kept: Kept::default(), warnings, lines };
     job.kept = applied_definition(&job.id, Some(job.definition.clone()))
         .map_err(|refused| vec![job.located(&refused.message)])?;
+
+    if job.definition.environment.iter().any(|it| it.name == RUN_TIME) {
+        job.warnings.push(
+            job.located(&format!("environment.{RUN_TIME} gives every run of the job the same logical time")),
+        );
+    }
     Ok(job)
 }
 
@@ -234,7 +254,7 @@ fn definition(job: &Keys<'_>, path: &Path) -> JobDefinition {
     });
     add_type(job, &mut definition);
     if let Some(container) = &mut definition.container {
-        let argv = Some(&mut definition.argv).filter(|_| definition.steps.is_empty());
+        let argv = definition.steps.is_empty().then_some(&mut definition.argv);
         bypass_entrypoint(job, has_text.get(), container, argv);
     }
 

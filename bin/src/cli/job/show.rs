@@ -238,6 +238,11 @@ fn facts(job: &pb::Job, definition: &JobDefinition, versions: &[u32]) -> Vec<Str
     let all = [
         definition.container.as_ref().map(|container| format!("image: {}", container.image)),
         (!argv.is_empty()).then(|| format!("command: {}", argv.join(" "))),
+        definition
+            .environment
+            .iter()
+            .find(|it| it.name == super::file::RUN_TIME)
+            .map(|it| format!("logical time: {}", it.value)),
         (!versions.is_empty()).then(|| format!("version: {}; it also keeps {versions:?}", progress.version)),
         progress
             .rollout

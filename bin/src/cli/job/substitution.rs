@@ -39,7 +39,6 @@ struct Text<'a> {
 }
 
 /// What has come of the references in a job. Each message has its line.
-#[derive(Default)]
 pub(super) struct Outcome {
     pub(super) expands_ports: bool,
     pub(super) errors: Vec<(usize, String)>,
@@ -56,12 +55,13 @@ fn has_reference(text: &str, is_known: impl Fn(&str) -> bool) -> bool {
 
 /// Replaces the references to variables in a job. Without `variables`, it changes nothing and only warns.
 pub(super) fn substitute(job: &mut Node, variables: Option<&Variables>) -> Outcome {
+    let in_keys = variables.map(|_| references_in_keys(job)).unwrap_or_default();
     let mut texts = Vec::new();
     collect(job, "", "", &mut texts);
 
     let refers_to_port = |text: &Text<'_>| text.reader.takes_ports() && has_reference(text.value, is_port);
     let expands_ports = variables.is_some() && texts.iter().any(refers_to_port);
-    let mut outcome = Outcome { expands_ports, ..Outcome::default() };
+    let mut outcome = Outcome { expands_ports, errors: in_keys, warnings: Vec::new() };
 
     for text in texts {
         let located = |why: String| (text.line, format!("{}: {why}", text.key));
@@ -74,6 +74,35 @@ pub(super) fn substitute(job: &mut Node, variables: Option<&Variables>) -> Outco
         }
     }
     outcome
+}
+
+/// An error for each key below a node that refers to a variable.
+fn references_in_keys(node: &Node) -> Vec<(usize, String)> {
+    match &node.value {
+        Value::Text(_) => Vec::new(),
+        Value::List(items) => items.iter().flat_map(references_in_keys).collect(),
+        Value::Map(keys) => {
+            let own = keys.iter().filter(|(key, _)| has_reference(key, is_variable));
+            let own = own.map(|(key, it)| {
+                (it.line, format!("{key}: only a value can refer to a variable, not a key"))
+            });
+            own.chain(keys.values().flat_map(references_in_keys)).collect()
+        }
+    }
+}
+
+/// The variables to which none of the jobs refers.
+pub(super) fn unused<'a>(jobs: &[Node], variables: &'a Variables) -> Vec<&'a str> {
+    let is_used = |name: &str| jobs.iter().any(|job| refers_to(job, &format!("var.{name}")));
+    variables.keys().map(String::as_str).filter(|name| !is_used(name)).collect()
+}
+
+fn refers_to(node: &Node, reference: &str) -> bool {
+    match &node.value {
+        Value::Text(text) => has_reference(text, |name| name == reference),
+        Value::List(items) => items.iter().any(|it| refers_to(it, reference)),
+        Value::Map(keys) => keys.values().any(|it| refers_to(it, reference)),
+    }
 }
 
 /// Lists the texts below a node. `shape` is its key in one spelling, without the positions in lists.
@@ -206,22 +235,34 @@ fn literal_warning(text: &Text<'_>, variables: Option<&Variables>) -> Option<Str
     };
     let opt_in = if variables.is_some() { "" } else { ", and add `variables = {}` to the file" };
 
+    let misspelled = |variables: &Variables| {
+        let written = first(&|it| !is_variable(it) && meant(it, variables).is_some())?;
+        Some(format!(
+            "${{{written}}} stays literal; write ${{var.{}}} for the variable",
+            meant(written, variables)?
+        ))
+    };
+    let port = || {
+        let name = first(&is_port).filter(|_| !text.reader.takes_ports())?;
+        Some(format!("${{{name}}} stays literal: only commands and `environment` can refer to ports"))
+    };
+
     match (text.reader, variables) {
-        (Reader::Content, _) => None,
+        (Reader::Content, _) => variables.and_then(|_| port()),
         (Reader::Process, _) if let Some((written, name)) = port_variable(text.value) => Some(format!(
             "{written} stays literal, because no shell reads this text; write ${{{name}}}{opt_in}"
         )),
         (_, None) => first(&|name| is_variable(name) || is_port(name))
             .map(|name| format!("${{{name}}} stays literal, because the file has no `variables`")),
         (Reader::Shell, Some(_)) => None,
-        (reader, Some(variables)) => match first(&is_port).filter(|_| !reader.takes_ports()) {
-            Some(name) => {
-                Some(format!("${{{name}}} stays literal: only commands and `environment` can refer to ports"))
-            }
-            None => first(&|name| variables.contains_key(name) && !is_port(name))
-                .map(|name| format!("${{{name}}} stays literal; write ${{var.{name}}} for the variable")),
-        },
+        (_, Some(variables)) => port().or_else(|| misspelled(variables)),
     }
+}
+
+/// The variable that the author of `${name}`, `${vars.name}` or `${ var.name }` has probably meant.
+fn meant<'a>(written: &'a str, variables: &Variables) -> Option<&'a str> {
+    let name = written.trim().rsplit('.').next()?;
+    (variables.contains_key(name) && !is_port(written)).then_some(name)
 }
 
 /// The first use of a port's environment variable as a shell or Kubernetes writes it, and the reference that would work.

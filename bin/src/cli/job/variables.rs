@@ -58,6 +58,9 @@ impl VariableArgs {
             let findings = RefCell::<Findings>::default();
             for node in &documents {
                 given.extend(Field::new(String::new(), Some(node), &findings).entries(|name, value| {
+                    if is_null(node, name) {
+                        value.fail("it has no value: for an empty one, write \"\"");
+                    }
                     (name.to_owned(), (value.text(), located(format!("line {}", value.line()))))
                 }));
             }
@@ -130,7 +133,7 @@ impl Values {
         }
 
         let default = if declaration.is_text() || declaration.is_blank() || declaration.is_list() {
-            Some(declaration.text()).filter(|_| !is_null)
+            (!is_null).then_some(declaration.text())
         } else {
             declaration
                 .table(|keys| {
@@ -155,7 +158,7 @@ impl Values {
     }
 }
 
-/// Whether a YAML file has a name without a value, which is no default.
+/// Whether a YAML or JSON file has a name without a value, which is not the same as an empty one.
 fn is_null(table: &Node, name: &str) -> bool {
     let Value::Map(keys) = &table.value else { return false };
     keys.get(name).is_some_and(|it| {

@@ -196,11 +196,13 @@ pub(crate) fn taken_unless(
 
     // A recovered cluster may not have come to a timestamp that the lost one gave.
     let is_lost = matches!(request.body(), Some(Ask::Define(_))) && reply.index > limits::INHERITED_INDEXES;
+    let is_run = matches!(request.body(), Some(Ask::RunJob(_)))
+        || matches!(request.v2.and_then(|it| it.body.as_ref()), Some(AskV2::RunJob(_)));
     // In etcd's API, the text of an error is its name. The model of the keys checks these two.
     let is_modeled = |refusal: &pb::Refusal| {
         matches!(KeyError::of(&refusal.message), Some(KeyError::KeyNotFound | KeyError::TooManyOperations))
             // Which parameters are valid depends on the job.
-            || (matches!(request.body(), Some(Ask::RunJob(_))) && refusal.message.starts_with("parameters has"))
+            || (is_run && refusal.message.starts_with("parameters has"))
     };
 
     let is_right = invalid.is_none_or(|refusal| is_lost || is_modeled(refusal) || lacks_level());

@@ -35,6 +35,8 @@ THREADS = 4
 MOST_THREADS = 256
 # The pause before a failed callback, a refused watch of routes or a join with a taken identity is tried again.
 RETRY_SECONDS = 1.0
+# How long `wait` may delay the handler of a signal.
+SIGNAL_SECONDS = 0.5
 # How long a read waits at a writer for its tick.
 TICK_SECONDS = 2.0
 # How many failed loads a query node remembers: more than the masters ever list at once.

@@ -33,7 +33,9 @@ class Member(ProcessBound, abc.ABC):
     def wait(self) -> None:
         """Waits until the participant has left. If the cluster ends it instead, this raises the refusal."""
         self._check_process()
-        self._heartbeats.join()
+        # A signal that another thread receives interrupts no wait, and Python runs its handler only in the main thread.
+        while self._heartbeats.is_alive():
+            self._heartbeats.join(limits.SIGNAL_SECONDS)
         if self._failure:
             raise self._failure
 

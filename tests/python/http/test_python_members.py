@@ -1,7 +1,9 @@
 """`Writer` and `QueryNode` follow the protocol, whatever their callbacks and the masters do."""
 
+import _thread
 import asyncio
 import collections
+import signal
 import sys
 import threading
 import weakref
@@ -312,6 +314,29 @@ def test_a_member_that_has_left_serves_nothing_and_ends_its_threads(store):
     with pytest.raises(quorate.NotServed):
         store.node.segments([segment])
     wait_until("no callback thread is left", lambda: not any("callbacks" in it.name for it in threading.enumerate()))
+
+
+def test_a_signal_ends_a_wait_even_if_another_thread_receives_it(store):
+    def is_waiting():
+        return sys._current_frames()[threading.main_thread().ident].f_back.f_code.co_name in ("join", "wait")
+
+    def interrupt():
+        wait_until("the main thread waits", is_waiting)
+        signal.pthread_kill(threading.get_ident(), signal.SIGUSR1)
+        # Without this, a wait that misses the signal would never end.
+        if not interrupted.wait(SOON):
+            missed.set()
+            store.node.leave()
+
+    interrupted, missed = threading.Event(), threading.Event()
+    earlier = signal.signal(signal.SIGUSR1, signal.default_int_handler)
+    store.cluster.callback(signal.signal, signal.SIGUSR1, earlier)
+
+    with pytest.raises(KeyboardInterrupt):
+        _thread.start_new_thread(interrupt, ())
+        store.node.wait()
+    interrupted.set()
+    assert not missed.is_set()
 
 
 def test_a_stale_read_takes_old_routes_unless_their_rows_have_left_the_writer(store):

@@ -486,7 +486,8 @@ impl Simulation {
         let master = &mut world.masters[place];
         let (log, recovered) = opened.map_err(|error| {
             master.may_stop |= master.troubles.rotten;
-            master.gone |= master.troubles.rotten && !master.troubles.may_fail();
+            // The disk of a process that is being killed halts, which says nothing about its files.
+            master.gone |= master.troubles.rotten && !master.troubles.may_fail() && !master.dying;
             error.to_string()
         })?;
         let last = recovered.entries.last().map_or(recovered.start.index, |entry| entry.index);

@@ -38,7 +38,7 @@ pub(crate) enum Notation {
     Float,
     /// A date or a time, or an integer that is not decimal.
     Other,
-    /// A scalar of YAML that nothing marks as a string, so that it may be a number, a boolean or null.
+    /// A scalar of YAML that nothing marks as a string, so that it may be a number, a boolean or null; or JSON's null.
     Bare,
 }
 
@@ -202,7 +202,8 @@ fn of_json(text: &str, lines: &Lines, part: &str) -> Result<Node, String> {
         _ => Value::Text(part.to_owned()),
     };
 
-    Ok(Node { line: lines.at(part.as_ptr().addr() - text.as_ptr().addr()), value, notation: Notation::Plain })
+    let notation = if part == "null" { Notation::Bare } else { Notation::Plain };
+    Ok(Node { line: lines.at(part.as_ptr().addr() - text.as_ptr().addr()), value, notation })
 }
 
 #[cfg(test)]

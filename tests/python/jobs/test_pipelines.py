@@ -73,7 +73,7 @@ def test_a_run_has_its_time_its_parameters_and_its_size_also_when_it_is_retried(
     fleet(f"job retry {name} --watch")
     assert lines("log", 2) == ["2026-01-31T02:30:00Z 1 full"] * 2
 
-    has(fleet("job run a --time yesterday", code=2), "`yesterday` is not a time", "2026-01-31")
+    has(fleet("job run a --time yesterday", code=2), "`yesterday` is not a date or a time", "2026-01-31")
     has(fleet("job retry a", code=1), "retry one of its runs")
 
 

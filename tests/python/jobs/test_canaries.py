@@ -1,7 +1,9 @@
 """A new version starts on a few tasks, and reaches the others only when it is promoted."""
 
+import json
 import os
 import signal
+import tomllib
 
 import pytest
 from fleet import has, started
@@ -44,10 +46,11 @@ def test_canaries_wait_for_their_promotion_beyond_the_deadline(fleet, order):
 
 def test_a_plan_says_what_a_change_of_the_canaries_does_to_a_waiting_update(fleet):
     deploy(fleet, "new")
-    waiting = fleet("job export web")
-    for canaries, wanted in [("canaries = 2", "would continue on 2 of 3 tasks"), ("canaries = 0", "would be promoted")]:
-        here("web.toml").write_text(waiting.replace("canaries = 1", canaries))
-        plan = fleet(f"job plan {here('web.toml')}")
+    job = tomllib.loads(fleet("job export web"))
+    del job["update"]["canaries"]
+
+    for canaries, wanted in [({"canaries": 2}, "would continue on 2 of 3 tasks"), ({}, "would be promoted")]:
+        plan = fleet("job plan -", json.dumps(job | {"update": job["update"] | canaries}))
         assert wanted in plan and "no task replaced" not in plan, plan
 
 

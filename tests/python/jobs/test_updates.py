@@ -53,9 +53,10 @@ def tasks(jobs):
 
 def until_running(fleet, jobs):
     try:
-        wait_until("all tasks run", lambda: set(seen()) == tasks(jobs), 30)
+        # A surge task may have reported too.
+        wait_until("all tasks run", lambda: set(seen()) >= tasks(jobs), 30)
     except AssertionError:
-        pytest.fail("".join(fleet(f"job show {task.partition('.')[0]}") for task in tasks(jobs) ^ set(seen())))
+        pytest.fail("".join(fleet(f"job show {task.partition('.')[0]}") for task in tasks(jobs) - set(seen())))
 
 
 def pairs():

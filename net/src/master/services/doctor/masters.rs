@@ -65,11 +65,23 @@ impl OverviewService {
         if node == self.api.node.identity().node {
             return Some(0);
         }
-        let mut peer = DoctorClient::new(self.peers.get(address).ok()?);
+        let ask = async || {
+            let mut peer = DoctorClient::new(self.peers.get(address).ok()?);
+            Some(
+                peer.examine(message!(v2::ExamineRequest { clock_only: true })).await.ok()?.get_ref().wall_ms,
+            )
+        };
+        let ask_twice = async {
+            if let Some(its_ms) = ask().await {
+                return Some(its_ms);
+            }
+            // The failure of a cached connection does not show that the peer is unreachable.
+            self.peers.forget(address);
+            ask().await
+        };
 
         let asked_ms = wall_ms();
-        let asking = peer.examine(message!(v2::ExamineRequest { clock_only: true }));
-        let its_ms = timeout(CALL_TIMEOUT, asking).await?.ok()?.get_ref().wall_ms;
+        let its_ms = timeout(CALL_TIMEOUT, ask_twice).await??;
         Some(asked_ms.saturating_sub(its_ms).max(its_ms.saturating_sub(wall_ms())))
     }
 

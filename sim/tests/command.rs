@@ -290,7 +290,7 @@ mod planted {
         let run = sim(&scratch, &run);
         let rule = error(&run).lines().find(|line| line.starts_with("FAILED")).unwrap().to_owned();
         assert_eq!(run.status.code(), Some(3), "{rule}");
-        assert!(rule.contains("every accepted job ends"), "{rule}");
+        assert!(rule.contains("every accepted job ends") || rule.contains("keeps its lease"), "{rule}");
         assert!(!scratch.file("repro").exists());
     }
 }

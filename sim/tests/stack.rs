@@ -289,7 +289,7 @@ mod planted {
             plant(Some(Bug::named(bug).unwrap()));
             let limits = Limits { duration_min_ms: 10_000, duration_max_ms: 15_000, faults: true };
             let mut rules = (0..40).filter_map(|seed| {
-                Some(Level::Stack.run(&generate(seed, &limits), true, None).violation?.rule)
+                Some(Level::Stack.execute(&Level::Stack.plan_of(seed, &limits), true, None).violation?.rule)
             });
             assert!(rules.any(|broken| broken == rule), "{bug}");
         }

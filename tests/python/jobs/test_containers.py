@@ -1,6 +1,7 @@
 """Tasks with an image, under the real podman and the real docker."""
 
 import contextlib
+import functools
 import http.client
 import os
 import pathlib
@@ -142,11 +143,19 @@ def test_a_version_is_pinned_to_the_index_of_a_multi_architecture_image(fleet, e
     image = f"{engine.registry.address}/box:all"
     service = {"type": "service", "image": image, "pull": "always", "command": SLEEPER, "stop_timeout": "1ms"}
 
+    def digest_of_a_new_task(job):
+        fleet(f"job scale {job} 2 --watch")
+        fleet(f"job scale {job} 1 --watch")
+        return re.findall(r"\S+/box:\S+", (engine.place / "calls").read_text())[-1].partition("@")[2]
+
     # The second time, the tag has moved to another index with the same image for this machine.
     for revision in (1, 2):
         index = engine.registry.publish_for_all("all", revision)
         fleet.apply(id=f"all-{revision}", update={"healthy_for": "50ms"}, **service)
-        has(fleet.until(f"job events all-{revision}", "sha256:"), index)
+        # The executor reports the digest in a later heartbeat.
+        assert (
+            wait_until("the version is pinned", functools.partial(digest_of_a_new_task, f"all-{revision}"), 20) == index
+        )
 
 
 def test_the_last_output_is_kept(fleet, engine):

@@ -7,7 +7,6 @@ use crate::shared::{
 };
 use quorate_core::agent::ProcessEvent;
 use quorate_proto::v2;
-use serde_json::Value;
 use std::{
     collections::{BTreeMap, VecDeque},
     sync::{Arc, Mutex},
@@ -57,9 +56,14 @@ impl Images {
         }
 
         tracing::info!(image, "pulling");
-        let Err(error) = engine.call(&["pull", "--quiet", "--", image], IMAGE_PULL).await else {
-            self.note_digest(engine, image).await;
-            return Ok(());
+        // Docker names the digest of the tag among its messages. Podman's are only about progress.
+        let quiet = if engine == ContainerEngine::Podman { "--quiet" } else { "--quiet=false" };
+        let error = match engine.call(&["pull", quiet, "--", image], IMAGE_PULL).await {
+            Ok(printed) => {
+                self.note_digest(engine, image, &printed).await;
+                return Ok(());
+            }
+            Err(error) => error,
         };
 
         // A pull that takes too long says nothing about the engine: the job has chosen the registry.
@@ -67,12 +71,14 @@ impl Images {
         Err(refused(engine, EngineError { message, has_answered: true }).await)
     }
 
-    async fn note_digest(&self, engine: ContainerEngine, image: &str) {
+    /// `printed`: the output of the pull.
+    async fn note_digest(&self, engine: ContainerEngine, image: &str, printed: &str) {
         lock(&self.pulled).retain(|(name, _)| name != image);
-        let Ok(inspected) = engine.json(&["image", "inspect", "--", image], ENGINE_CALL).await else {
-            return;
+        let digest = match printed.lines().find_map(|line| line.strip_prefix("Digest: ")) {
+            Some(named) => Some(named.to_owned()),
+            None => digest_of(engine, image).await,
         };
-        let Some(digest) = digest_of(engine, image, &inspected[0]).await else {
+        let Some(digest) = digest else {
             tracing::warn!(
                 image,
                 "the digest of this tag is not known, so a service's version is not pinned to it"
@@ -84,7 +90,7 @@ impl Images {
         if pulled.len() >= PULLED_IMAGES {
             pulled.pop_front();
         }
-        pulled.push_back((image.to_owned(), digest.to_owned()));
+        pulled.push_back((image.to_owned(), digest));
     }
 
     pub(super) fn digest(&self, image: &str) -> Option<String> {
@@ -100,16 +106,17 @@ impl Images {
 
 /// The digest that a tag has in its repository. For a multi-architecture image that is the digest of the index, by which an
 /// executor of any architecture finds its own image.
-async fn digest_of<'a>(engine: ContainerEngine, image: &str, inspected: &'a Value) -> Option<&'a str> {
+async fn digest_of(engine: ContainerEngine, image: &str) -> Option<String> {
+    let inspected = engine.json(&["image", "inspect", "--", image], ENGINE_CALL).await.ok()?;
     let repository =
         image.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).map_or(image, |(name, _)| name);
-    let listed = inspected["RepoDigests"].as_array()?.iter().filter_map(|it| it.as_str()?.split_once('@'));
+    let listed = inspected[0]["RepoDigests"].as_array()?.iter().filter_map(|it| it.as_str()?.split_once('@'));
 
     // Docker shortens `docker.io/library/`, and podman adds it.
     let own = listed.filter(|(name, _)| name.ends_with(repository) || repository.ends_with(name));
     let mut digests = Vec::from_iter(own.map(|(_, digest)| digest));
     if digests.len() <= 1 {
-        return digests.pop();
+        return digests.pop().map(str::to_owned);
     }
 
     // The engine lists this architecture's manifest, and each index under which it has ever pulled the image. Only the
@@ -121,12 +128,12 @@ async fn digest_of<'a>(engine: ContainerEngine, image: &str, inspected: &'a Valu
     let own_member = members.find(|member| digests.iter().any(|digest| member == digest));
     digests.retain(|digest| own_member.is_none_or(|member| member != digest));
     if let [only] = digests[..] {
-        return Some(only);
+        return Some(only.to_owned());
     }
 
     for digest in digests.into_iter().take(COMPARED_INDEXES) {
         if manifest(&format!("{repository}@{digest}")).await.is_some_and(|other| other == index) {
-            return Some(digest);
+            return Some(digest.to_owned());
         }
     }
     None

@@ -291,7 +291,7 @@ mod planted {
             let mut rules = (0..40).filter_map(|seed| {
                 Some(Level::Stack.execute(&Level::Stack.plan_of(seed, &limits), true, None).violation?.rule)
             });
-            assert!(rules.any(|broken| broken == rule), "{bug}");
+            assert!(rules.any(|broken| broken.name() == rule.name()), "{bug}");
         }
         plant(None);
     }

@@ -90,6 +90,22 @@ pub(crate) fn request(step: Step, luck: u32) -> Option<Ask> {
     Some(pb::ChangeSourcesRequest { request_id: None, change: Some(change) }.into())
 }
 
+/// The first value from `luck` on with which [`Step::Control`] stops a task on all its sources.
+pub(crate) fn stopping(luck: u32) -> u32 {
+    let stops = |luck: &u32| match request(Step::Control, *luck) {
+        Some(Ask::ChangeSources(pb::ChangeSourcesRequest {
+            change: Some(Change::ControlTask(it)), ..
+        })) => {
+            it.action() == StageAction::Stop
+                && !it.task.is_empty()
+                && it.sources.is_empty()
+                && it.workers.is_empty()
+        }
+        _ => false,
+    };
+    (0..).map(|more| luck.wrapping_add(more)).find(stops).expect("some values stop a task")
+}
+
 /// Creates the source that all tasks into databases read, unless it is there.
 pub(crate) fn database_source() -> Ask {
     let upstream = Some(Upstream::File(pb::FileUpstream { path: "0".to_owned() }));

@@ -1,7 +1,8 @@
 //! A data migration: workers that crash, stand still and leave, and operators who change everything meanwhile.
 
-use crate::plan::{
-    ActionKind, FaultKind, MigrationStep as Step, Operation, RareRequest as Rare, generate::Draft,
+use crate::{
+    plan::{ActionKind, FaultKind, MigrationStep as Step, Operation, RareRequest as Rare, generate::Draft},
+    workloads::migration::operator,
 };
 
 const CHANGES: [Step; 7] =
@@ -17,14 +18,16 @@ pub(crate) fn migration(draft: &mut Draft) {
     };
     // With few sources, some workers are idle, and take over as soon as the masters allow it.
     let only_source = draft.percent(50).then(|| draft.luck());
-    let operator = draft.client();
+    let client = draft.client();
     for (number, at_ms) in
         (0..400).zip(draft.paced(if is_restless { 20 } else { draft.pick(&[20, 60, 100, 300]) }))
     {
         let is_basic = number < 8 || number % 4 == 0;
         let step = draft.pick(if is_basic { &[Step::Source, Step::Task, Step::Task] } else { &mix });
         let luck = only_source.filter(|_| step == Step::Source).unwrap_or_else(|| draft.luck());
-        draft.ask(operator, at_ms, Operation::Migrate { step, luck });
+        let is_stop = is_restless && step == Step::Control && luck.is_multiple_of(2);
+        let luck = if is_stop { operator::stopping(luck) } else { luck };
+        draft.ask(client, at_ms, Operation::Migrate { step, luck });
     }
 
     let stall_gap_ms = draft.pick(&[1_500, 3_000, 8_000, 30_000]);

@@ -13,6 +13,7 @@ mod kinds;
 mod links;
 mod log;
 mod operation;
+pub(crate) mod operator;
 pub mod places;
 mod run_plan;
 mod settings;

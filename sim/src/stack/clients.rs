@@ -13,8 +13,8 @@ use super::{
 use crate::{
     common::random::{Purpose, draw},
     oracle::reading::brief,
-    plan::{ClientPlan, EtcdStep, MigrationStep, Operation, ServiceStep},
-    workloads::{jobs, migration::operator, requests::RequestBuilder},
+    plan::{ClientPlan, EtcdStep, MigrationStep, Operation, ServiceStep, operator},
+    workloads::{jobs, requests::RequestBuilder},
 };
 use quorate_core::random::Rng;
 use quorate_net::{Client, ClientOptions, Credentials, Login, rt::Duration};

@@ -6,10 +6,9 @@ use crate::{
         fixtures::{SERVICES, SPOT},
         wire::{Answer, Request},
     },
-    plan::{ActionKind, JobEdit},
+    plan::{ActionKind, JobEdit, operator},
     workloads::{
         jobs::{self, one_in, pick},
-        migration::operator,
         rare_requests, releases, stateful_jobs, variations, website,
     },
 };

@@ -5,11 +5,10 @@ use crate::{
         fixtures::{GUESTS, SECRET_KEY, SERVICES},
         wire::Request,
     },
-    plan::{JobStep, RareRequest},
+    plan::{JobStep, RareRequest, operator},
     workloads::{
         enrollment,
         jobs::{self, one_in, pick},
-        migration::operator,
         stateful_jobs,
     },
 };

@@ -4,7 +4,6 @@
 //! have no fencing, so mutual exclusion depends on the protocol alone. The due timers of a process fire
 //! before each client event, and its client only transports its requests.
 
-pub(crate) mod operator;
 mod oracle;
 mod orders;
 
@@ -16,7 +15,7 @@ use crate::{
         wire::{Answer, Request},
     },
     oracle::{Invariant, Ledger},
-    plan::MigrationStep,
+    plan::{MigrationStep, operator},
 };
 use oracle::WorkerOracle;
 use orders::Orders;

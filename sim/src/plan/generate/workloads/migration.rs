@@ -1,8 +1,7 @@
 //! A data migration: workers that crash, stand still and leave, and operators who change everything meanwhile.
 
-use crate::{
-    plan::{ActionKind, FaultKind, MigrationStep as Step, Operation, RareRequest as Rare, generate::Draft},
-    workloads::migration::operator,
+use crate::plan::{
+    ActionKind, FaultKind, MigrationStep as Step, Operation, RareRequest as Rare, generate::Draft, operator,
 };
 
 const CHANGES: [Step; 7] =

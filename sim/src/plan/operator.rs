@@ -1,6 +1,7 @@
 //! The requests of a migration's operator. The operator does not check the state first, so many are rejected.
 
-use crate::{common::fixtures::DATABASE_CONFIGS, plan::MigrationStep as Step};
+use super::MigrationStep as Step;
+use crate::common::fixtures::DATABASE_CONFIGS;
 use pb::{StageAction, change_sources_request::Change, source_config::Upstream};
 use quorate_core::random::Rng;
 use quorate_proto::{
@@ -10,7 +11,7 @@ use quorate_proto::{
 
 const DATABASE_SOURCE: &str = "s3";
 
-pub(super) fn worker(number: u64) -> String {
+pub(crate) fn worker(number: u64) -> String {
     format!("w{number}")
 }
 

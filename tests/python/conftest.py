@@ -4,10 +4,16 @@ A test belongs to the stage that its folder is named after, unless it is marked 
 `@pytest.mark.stage("mariadb")`. The stage `extended` of the tier long takes the slow tests of the tier ci's folders.
 """
 
+import signal
+
 import pytest
 
 # The helpers assert too, and their failures are to show values.
 pytest.register_assert_rewrite("cluster", "members")
+
+# Under `nohup`, the programs under test would ignore SIGHUP too. Unlike that setting, a handler is not inherited.
+if signal.getsignal(signal.SIGHUP) == signal.SIG_IGN:
+    signal.signal(signal.SIGHUP, lambda *_: None)
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:

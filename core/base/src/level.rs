@@ -132,6 +132,9 @@ pub const ENROLLMENT_LEVEL: u32 = 11;
 /// and a rolling update waits for the jobs in `after` and for the promotion of its canaries.
 pub const JOB_ACTIONS_LEVEL: u32 = 11;
 
+/// From this level on, the tasks of a large job are examined at intervals, instead of after each change of a task.
+pub const PACED_JOBS_LEVEL: u32 = 11;
+
 /// The newest feature level that shipped programs know.
 pub const SHIPPED_LEVEL: u32 = 11;
 

@@ -218,8 +218,27 @@ pub struct Now {
 }
 
 /// A job's id: 1 to 63 characters, see [`JobId::parse`].
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct JobId(std::sync::Arc<str>);
+
+impl Ord for JobId {
+    /// The keys of a job's tasks share one allocation, so most comparisons in their indexes need not read the text.
+    #[inline]
+    fn cmp(&self, other: &Self) -> core::cmp::Ordering {
+        if std::sync::Arc::ptr_eq(&self.0, &other.0) {
+            core::cmp::Ordering::Equal
+        } else {
+            self.0.cmp(&other.0)
+        }
+    }
+}
+
+impl PartialOrd for JobId {
+    #[inline]
+    fn partial_cmp(&self, other: &Self) -> Option<core::cmp::Ordering> {
+        Some(self.cmp(other))
+    }
+}
 
 impl JobId {
     /// Longest id, in bytes.

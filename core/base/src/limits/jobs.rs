@@ -43,6 +43,10 @@ pub const TASK_ATTEMPTS: usize = 5;
 pub const EVENT_BYTES: usize = 256;
 /// Once an entry has written this many records, it leaves the reconciling of further jobs to the next entry.
 pub const TENDED_RECORDS: usize = 16 * 1024;
+/// A job with at least this many tasks advances its rollout and checks its time limits only at intervals.
+pub const LARGE_JOB_TASKS: u32 = 512;
+/// That interval is one millisecond for each this many tasks.
+pub const REVIEWED_TASKS_PER_MS: u32 = 128;
 
 /// Tasks of applied jobs that one entry places below feature level 10.
 pub const SEARCHED_PLACEMENTS: usize = 256;

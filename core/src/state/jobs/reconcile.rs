@@ -1,7 +1,7 @@
 //! Draws the consequences of an entry: brings applied jobs closer to what was asked for, and places tasks.
 
 use super::{
-    controller::{dependencies, hold, rollout, runs, stand_ins, system, time_limits},
+    controller::{dependencies, hold, pace, rollout, runs, stand_ins, system, time_limits},
     engine,
     facts::{Job, Start},
     fleet::{absence, aside, lost, moving, shunning, shutdown},
@@ -80,7 +80,7 @@ pub(crate) fn reconcile_jobs(txn: &mut Txn<'_>) {
             stand_ins::create(txn, &id);
             rollout::stop_surplus(txn, &id);
             dependencies::release_dependents(txn, &id);
-            let wake_ms = if is_done { advance(txn, &id) } else { Some(txn.time.next().0) };
+            let wake_ms = if is_done { pace::review(txn, &id, advance) } else { Some(txn.time.next().0) };
             edit(txn, &id, None, |progress| progress.wake_ms = wake_ms.unwrap_or(0));
             rollout::delete_surplus(txn, &id);
             system::delete_unwanted(txn, &id);

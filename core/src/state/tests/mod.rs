@@ -21,6 +21,7 @@ mod jobs;
 mod keys;
 mod keyvalue;
 mod large_fleets;
+mod large_jobs;
 mod logouts;
 mod members;
 mod operated;

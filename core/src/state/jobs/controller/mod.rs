@@ -9,6 +9,7 @@ pub(crate) mod dependencies;
 pub(crate) mod family;
 pub(crate) mod hold;
 pub(crate) mod images;
+pub(crate) mod pace;
 pub(crate) mod restart;
 pub(crate) mod retry;
 pub(crate) mod rollout;

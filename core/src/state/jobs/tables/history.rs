@@ -6,7 +6,10 @@ use crate::{
     limits::{EVENT_BYTES, JOB_EVENTS, TASK_ATTEMPTS},
     state::{
         RecordId,
-        jobs::states::{end_description, shortened},
+        jobs::{
+            facts::Task,
+            states::{end_description, shortened},
+        },
         records::Stamp,
     },
     types::{ExecutorId, JobId, TaskKey},
@@ -54,12 +57,18 @@ pub(crate) fn placed(tables: &Tables, stamp: &Stamp<'_>, task: &mut pb::Task, be
 }
 
 /// Notes that the newest attempt has come online, or has ended.
-pub(crate) fn of_task(tables: &Tables, stamp: &Stamp<'_>, key: &TaskKey, task: &mut pb::Task) {
+pub(crate) fn of_task(
+    tables: &Tables,
+    stamp: &Stamp<'_>,
+    key: &TaskKey,
+    old: Option<&Task>,
+    task: &mut pb::Task,
+) {
     if stamp.level < JOBS_LEVEL {
         return task.attempts.clear();
     }
 
-    let Some(old) = tables.jobs.task(key).filter(|old| old.executor != 0 && old.state != task.state) else {
+    let Some(old) = old.filter(|old| old.executor != 0 && old.state != task.state) else {
         return;
     };
     let Some(mut attempt) = task.attempts.pop_if(|attempt| attempt.epoch == old.epoch) else { return };

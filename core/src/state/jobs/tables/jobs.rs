@@ -78,8 +78,11 @@ impl Table {
     }
 
     /// Follows a task's record that was put or deleted.
-    fn task_changed(&mut self, key: &TaskKey, new: Option<Arc<Task>>) {
-        let old = self.tasks.get(key).cloned();
+    fn task_changed(&mut self, key: &TaskKey, new: Option<&Arc<Task>>) {
+        let old = match new {
+            Some(task) => self.tasks.insert(key.clone(), Arc::clone(task)),
+            None => self.tasks.remove(key),
+        };
         let mut counts = self.counts.get(&key.job).copied().unwrap_or_default();
 
         if let Some(old) = &old {
@@ -91,7 +94,7 @@ impl Table {
             *count = count.saturating_sub(1);
             self.tasks_in[old.state() as usize] -= 1;
         }
-        if let Some(new) = &new {
+        if let Some(new) = new {
             let need = self.need_of(key, new);
             self.legacy.list(key, need, new, Delta::Add);
             self.slots.learn(key, need, new);
@@ -104,10 +107,6 @@ impl Table {
         } else {
             self.counts.insert(key.job.clone(), counts);
         }
-        match new {
-            Some(task) => self.tasks.insert(key.clone(), task),
-            None => self.tasks.remove(key),
-        };
     }
 
     /// One job.
@@ -350,7 +349,7 @@ impl Record for Task {
             }
         }
 
-        tables.jobs.task_changed(key, new.map(Arc::new));
+        tables.jobs.task_changed(key, new.map(Arc::new).as_ref());
     }
 
     fn stored(tables: &Tables, key: &TaskKey) -> Option<Self> {
@@ -363,8 +362,9 @@ impl Record for Task {
     }
 
     fn written_in(mut self, tables: &Tables, key: &TaskKey, stamp: &Stamp<'_>) -> Self {
-        history::of_task(tables, stamp, key, &mut self);
-        if tables.jobs.task(key).is_none_or(|old| old.state != self.state) {
+        let old = tables.jobs.task(key);
+        history::of_task(tables, stamp, key, old, &mut self);
+        if old.is_none_or(|old| old.state != self.state) {
             self.since_wall_ms = stamp.wall_ms;
         }
         if stamp.level < OPERATED_LEVEL {

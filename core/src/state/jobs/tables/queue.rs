@@ -36,16 +36,25 @@ impl Queue {
 
     /// Adds a pending task, or removes it.
     pub(crate) fn waits(&mut self, key: &TaskKey, due: ClusterTime, delta: Delta) {
+        let task = (key.job.clone(), due, key.number);
+        // The other indexes have only the first task of each job.
+        if self.first_of(&key.job).is_some_and(|first| *first < task) {
+            return index(&mut self.tasks, task, delta);
+        }
+
         self.list(&key.job, Delta::Remove);
-        index(&mut self.tasks, (key.job.clone(), due, key.number), delta);
+        index(&mut self.tasks, task, delta);
         self.list(&key.job, Delta::Add);
+    }
+
+    fn first_of(&self, job: &JobId) -> Option<&(JobId, ClusterTime, u32)> {
+        self.tasks.get_next(&(job.clone(), ClusterTime(0), 0)).filter(|(first, ..)| first == job)
     }
 
     /// Adds the first pending task of an admitted job to `heads` and `by_demand`, or removes it.
     fn list(&mut self, job: &JobId, delta: Delta) {
         let Some((demand, created)) = self.admitted.get(job) else { return };
-        let first = self.tasks.range((job.clone(), ClusterTime(0), 0)..).next();
-        let Some(&(_, due, number)) = first.filter(|(first, ..)| first == job) else { return };
+        let Some(&(_, due, number)) = self.first_of(job) else { return };
 
         let queue = self.by_demand.entry(demand.clone()).or_default();
         index(queue, (due, *created, TaskKey { job: job.clone(), number }), delta);

@@ -1,4 +1,4 @@
-//! A cluster of child processes on loopback, for `dev` and `demo`.
+//! A cluster of child processes on loopback, for `dev`, `demo` and `bench`.
 
 mod ports;
 
@@ -13,9 +13,10 @@ use crate::{
     failure::Failure,
     process,
 };
+use futures::future::try_join_all;
 use ports::Held;
 use quorate_core::types::NodeId;
-use quorate_net::agent::remove_tree;
+use quorate_net::{agent::remove_tree, tls::TlsFiles};
 use quorate_proto::v1 as pb;
 use rustix::process::{Pid, Signal, kill_process};
 use std::{
@@ -37,6 +38,8 @@ const MEMBERS_FILE: &str = "members";
 const READY_WITHIN: Duration = Duration::from_secs(30);
 const STOP_WITHIN: Duration = Duration::from_secs(3);
 const POLL: Duration = Duration::from_millis(50);
+/// A master counts as caught up if it lacks at most this many entries.
+const MAX_LAG: u64 = 50;
 /// How many lines of a child's log an error message quotes.
 const LOG_LINES: usize = 5;
 /// Only the owner has access to directories and files.
@@ -163,6 +166,16 @@ impl Process {
         }
     }
 
+    /// Stops the process gracefully, and starts it again. Kills it if it has not ended within `patience`.
+    ///
+    /// # Errors
+    /// The process cannot be started.
+    pub(crate) async fn restart(&mut self, patience: Duration) -> Result<(), Failure> {
+        self.terminate();
+        self.wait(Instant::now() + patience).await;
+        self.start()
+    }
+
     fn terminate(&self) {
         self.signal(Signal::TERM);
     }
@@ -226,6 +239,36 @@ impl LocalCluster {
         slots: u32,
         agent_flags: &[&str],
     ) -> Result<Self, Failure> {
+        let mut cluster = Self::start_masters(directory, ports, masters, &[])?;
+
+        let (endpoints, slots) = (cluster.endpoints.join(","), slots.to_string());
+        for number in 1..=agents {
+            let name = format!("agent-{number}");
+            let zone = if number % 2 == 1 { "zone=a" } else { "zone=b" };
+            let arguments =
+                ["agent", "--endpoints", &endpoints, "--name", &name, "--slots", &slots, "--labels", zone];
+            cluster.add(directory, &name, &[&arguments, agent_flags].concat())?;
+        }
+        Ok(cluster)
+    }
+
+    /// Starts only masters, which use these files for mutual TLS on all ports.
+    ///
+    /// # Errors
+    /// No port is free, or a process cannot be started.
+    pub(crate) fn start_with_tls(directory: &Path, masters: u64, files: &TlsFiles) -> Result<Self, Failure> {
+        let flags = [("ca", &files.ca), ("cert", &files.cert), ("key", &files.key)]
+            .into_iter()
+            .filter_map(|(name, path)| Some(format!("--tls-{name}={}", path.as_ref()?.display())));
+        Self::start_masters(directory, Ports::Any, masters, &Vec::from_iter(flags))
+    }
+
+    fn start_masters(
+        directory: &Path,
+        ports: Ports,
+        masters: u64,
+        flags: &[String],
+    ) -> Result<Self, Failure> {
         // If SIGCHLD is ignored, as some shells leave it, the end of a process would not be noticed.
         let _children = signal(SignalKind::child())?;
 
@@ -234,27 +277,12 @@ impl LocalCluster {
         let list = format_members(&members);
 
         let master = |id: &NodeId| {
-            let arguments =
-                ["server", "--node", &id.to_string(), "--members", &list].map(str::to_owned).to_vec();
-            Process::new(directory, format!("master-{id}"), arguments)
-        };
-        let agent = |number: u64| {
-            let name = format!("agent-{number}");
-            let masters = endpoints.join(",");
-            let slots = slots.to_string();
-            let zone = if number % 2 == 1 { "zone=a" } else { "zone=b" };
-            let arguments =
-                ["agent", "--endpoints", &masters, "--name", &name, "--slots", &slots, "--labels", zone];
-            let arguments = arguments.iter().chain(agent_flags).map(|&it| it.to_owned()).collect();
-            Process::new(directory, name, arguments)
+            let arguments = ["server", "--node", &id.to_string(), "--members", &list].map(str::to_owned);
+            Process::new(directory, format!("master-{id}"), [&arguments, flags].concat())
         };
 
-        let mut cluster = Self {
-            masters: members.keys().map(master).collect(),
-            agents: (1..=agents).map(agent).collect(),
-            endpoints: endpoints.clone(),
-            _ports: held,
-        };
+        let masters = members.keys().map(master).collect();
+        let mut cluster = Self { masters, agents: Vec::new(), endpoints, _ports: held };
         cluster.processes().try_for_each(Process::start)?;
         Ok(cluster)
     }
@@ -327,6 +355,33 @@ impl LocalCluster {
             }
         }
         Ok(())
+    }
+
+    /// Waits until all masters respond, know the same leader and have almost all of its log. Returns the leader's
+    /// position in [`masters`](Self::masters).
+    ///
+    /// # Errors
+    /// It takes longer than `patience`.
+    pub(crate) async fn settled_leader(
+        &self,
+        cluster: &Client,
+        patience: Duration,
+    ) -> Result<usize, Failure> {
+        let deadline = Instant::now() + patience;
+        while Instant::now() < deadline {
+            let statuses = try_join_all(self.endpoints.iter().map(|endpoint| cluster.status(endpoint))).await;
+            if let Ok(statuses) = statuses
+                && let Some(position) = statuses.iter().position(|status| status.role() == pb::Role::Leader)
+                && let leader = &statuses[position]
+                && statuses
+                    .iter()
+                    .all(|it| it.leader == leader.node && it.applied_index + MAX_LAG >= leader.commit_index)
+            {
+                return Ok(position);
+            }
+            sleep(POLL).await;
+        }
+        Err(Failure::refused(format!("not all masters came back within {patience:?}")))
     }
 
     /// Stops all processes, executors before masters. Kills those that take too long.

@@ -62,3 +62,20 @@ fn a_failover_benchmark_measures_the_outage_and_leaves_no_files() {
     let left: Vec<_> = fs::read_dir(directory.path()).expect("it can be read").flatten().collect();
     assert!(left.is_empty(), "{left:?}");
 }
+
+#[test]
+fn a_fleet_keeps_its_tasks_through_failures_of_masters_and_replaces_those_of_a_lost_zone() {
+    let directory = Directory::new();
+    let cli = Cli::alone().with("TMPDIR", &directory.path().to_string_lossy());
+    let report = cli.json(&["bench", "fleet", "--executors", "3", "--idle", "1s"]);
+
+    let steps = report["steps"].as_array().expect("it has steps");
+    let counts =
+        Vec::from_iter(steps.iter().map(|it| [number(it, "registrations"), number(it, "task_starts")]));
+    assert_eq!(counts, [[3., 0.], [0., 30.], [0., 0.], [0., 0.], [0., 0.], [0., 10.]], "{report:#}");
+    let idle = &steps[2];
+    assert!(number(idle, "leader_cores") > 0.0 && number(idle, "lease_margin_ms") > 0.0, "{report:#}");
+
+    let left: Vec<_> = fs::read_dir(directory.path()).expect("it can be read").flatten().collect();
+    assert!(left.is_empty(), "{left:?}");
+}

@@ -10,7 +10,7 @@ use crate::{
 use clap::{Args, Subcommand, ValueEnum};
 use quorate_net::{
     certificates::{self, Attribute, Names},
-    tls::Subject,
+    tls::{Subject, TlsFiles},
 };
 use rcgen::{
     BasicConstraints, Certificate, CertificateParams, DistinguishedName, DnType, DnValue,
@@ -40,6 +40,9 @@ Examples:
 
 /// The name of the authority's files.
 const CA: &str = "ca";
+/// The certificates that are issued with a new CA.
+const FIRST: [(&str, Kind); 3] =
+    [("master", Kind::Master), ("executor", Kind::Executor), ("root", Kind::User)];
 const LOOPBACK: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 const CA_DAYS: u16 = 3_650;
 /// How long before its issue a certificate becomes valid, to allow for clocks that are behind.
@@ -208,6 +211,11 @@ impl From<rcgen::Error> for Failure {
     }
 }
 
+/// The curve is named because the library's default, P-384, makes a handshake several times as expensive.
+pub(super) fn new_key() -> Result<KeyPair, Failure> {
+    Ok(KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?)
+}
+
 /// The parameters of a certificate with this common name and these hosts, which is valid for `days` from now.
 pub(super) fn subject(name: &str, hosts: Vec<String>, days: u16) -> Result<CertificateParams, Failure> {
     let now = rcgen::date_time_ymd(1970, 1, 1) + Duration::from_millis(quorate_net::rt::wall_ms());
@@ -235,9 +243,20 @@ impl Set {
         Ok(())
     }
 
+    /// Creates a CA and its first certificates, and returns their files.
+    fn create(&self) -> Result<Vec<PathBuf>, Failure> {
+        let names = [CA].into_iter().chain(FIRST.map(|(name, _)| name));
+        let files = Vec::from_iter(names.flat_map(|name| self.files(name)));
+        refuse_existing(&files)?;
+
+        self.make_authority()?;
+        FIRST.into_iter().try_for_each(|(name, kind)| self.issue(name, self.holder(name, kind)))?;
+        Ok(files)
+    }
+
     fn make_authority(&self) -> Result<(), Failure> {
         let mut params = subject(&format!("Quorate authority {:016x}", random_id()?), Vec::new(), CA_DAYS)?;
-        let key = KeyPair::generate()?;
+        let key = new_key()?;
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
 
@@ -351,7 +370,7 @@ impl Set {
         params.distinguished_name.push(DnType::CommonName, holder.user);
         params.subject_alt_names.extend(holder.kept.alternatives);
 
-        let key = KeyPair::generate()?;
+        let key = new_key()?;
         params.is_ca = IsCa::ExplicitNoCa;
         params.use_authority_key_identifier_extension = true;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
@@ -364,20 +383,8 @@ impl Set {
 
 impl CertsCommand {
     pub(super) fn run(self, format: Format) -> Result<(), Failure> {
-        const FIRST: [(&str, Kind); 3] =
-            [("master", Kind::Master), ("executor", Kind::Executor), ("root", Kind::User)];
-
         let files = match &self {
-            Self::Create(set) => {
-                let files = Vec::from_iter(
-                    [CA].into_iter().chain(FIRST.map(|(name, _)| name)).flat_map(|name| set.files(name)),
-                );
-                refuse_existing(&files)?;
-
-                set.make_authority()?;
-                FIRST.into_iter().try_for_each(|(name, kind)| set.issue(name, set.holder(name, kind)))?;
-                files
-            }
+            Self::Create(set) => set.create()?,
             Self::Issue { set, name, kind, renew } => {
                 let files = set.files(name);
                 let [_, certificate] = &files;
@@ -405,6 +412,17 @@ impl CertsCommand {
     }
 }
 
+/// Creates a CA for a short-lived cluster on this machine. Returns the files of the masters, the executors and root.
+pub(super) fn create_for_loopback(directory: PathBuf) -> Result<[TlsFiles; 3], Failure> {
+    let set = Set { directory, hosts: Vec::new(), days: 1, domain: None };
+    set.create()?;
+
+    Ok(FIRST.map(|(name, _)| {
+        let ([_, ca], [key, cert]) = (set.files(CA).map(Some), set.files(name).map(Some));
+        TlsFiles { ca, cert, key, crl: None }
+    }))
+}
+
 fn refuse_existing(files: &[PathBuf]) -> Result<(), Failure> {
     let Some(existing) = files.iter().find(|file| file.symlink_metadata().is_ok()) else { return Ok(()) };
     Err(Failure::refused(format!("{} exists already, and nothing was written", existing.display()))
@@ -430,6 +448,11 @@ mod tests {
 
     fn names_in(path: &Path) -> Names {
         Names::of(&certificates::all_in(&fs::read(path).unwrap())[0]).unwrap()
+    }
+
+    #[test]
+    fn keys_are_on_the_documented_curve() {
+        assert_eq!(new_key().unwrap().algorithm(), &rcgen::PKCS_ECDSA_P256_SHA256);
     }
 
     #[test]

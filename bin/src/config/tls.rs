@@ -9,7 +9,7 @@ use quorate_maintenance::credentials::CredentialsDirectory;
 use quorate_net::{
     Credentials,
     server::Security,
-    tls::{Acceptor, ClientAuth, Tls, TlsError, TlsFiles},
+    tls::{Acceptor, ClientAuth, Tls, TlsError, TlsFiles, TlsOptions},
     tokens::Tokens,
 };
 use std::{collections::BTreeMap, path::PathBuf, time::Duration};
@@ -65,6 +65,11 @@ pub(crate) struct TlsSettings {
 }
 
 impl TlsSettings {
+    /// The settings for these files, in the default domain.
+    pub(crate) fn of(files: TlsFiles) -> Self {
+        Self { files, domain: DOMAIN.to_owned() }
+    }
+
     /// Reads the TLS settings. `None`: the process runs without TLS.
     pub(super) fn resolve(layer: &Layer) -> Result<Option<Self>, Failure> {
         let given =
@@ -72,7 +77,7 @@ impl TlsSettings {
 
         if let Some(directory) = directory(layer)? {
             let files = TlsFiles { crl: given[3].clone().map(PathBuf::from), ..directory.tls_files() };
-            return Ok(Some(Self { files, domain: DOMAIN.to_owned() }));
+            return Ok(Some(Self::of(files)));
         }
 
         // Any of the four files turns TLS on, and the first three are then required.
@@ -100,7 +105,10 @@ impl TlsSettings {
     /// Loads the files, and checks that the certificate is one for `kind`: `master` or `executor`. Also returns the DNS name that
     /// certificates of masters have.
     fn load(&self, kind: &str) -> Result<(Tls, String), Failure> {
-        let tls = Tls::load(self.files.clone())?;
+        // When a master fails, all executors must connect to another one before their leases expire.
+        let mut options = TlsOptions::default();
+        options.omits_p384_key_exchange = kind == "executor";
+        let tls = Tls::load_with(self.files.clone(), options)?;
         let name = format!("{kind}.{}", self.domain);
 
         // An executor that cannot serve still runs tasks, which it learns of by its heartbeats.

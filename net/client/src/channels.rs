@@ -62,6 +62,11 @@ impl Channels {
         Ok(channel)
     }
 
+    /// Whether a connection to this address is cached.
+    pub fn contains(&self, address: &str) -> bool {
+        lock(&self.cached).by_address.contains_key(address)
+    }
+
     /// Drops a connection that does not answer, so that the next use opens another.
     pub fn forget(&self, address: &str) {
         lock(&self.cached).by_address.remove(address);

@@ -65,7 +65,7 @@ pub fn new_authority() -> Result<v2::Authority, String> {
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
 
-    let key = KeyPair::generate().map_err(failed)?;
+    let key = key_pair()?;
     authority(&params.self_signed(&key).map_err(failed)?.pem(), &key.serialize_pem())
 }
 
@@ -128,12 +128,17 @@ pub fn describe(own: &[u8], authorities: &[Vec<u8>]) -> Result<(String, v2::Cert
     Ok((common_name(own.subject()), in_use))
 }
 
+/// The curve is named because the library's default, P-384, makes a handshake several times as expensive.
+fn key_pair() -> Result<KeyPair, String> {
+    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(failed)
+}
+
 /// Makes a node's private key, in PEM format.
 ///
 /// # Errors
 /// The system gives no random numbers.
 pub fn new_key() -> Result<String, String> {
-    Ok(KeyPair::generate().map_err(failed)?.serialize_pem())
+    Ok(key_pair()?.serialize_pem())
 }
 
 /// Makes a request for a certificate, which also proves that its sender has the key.
@@ -209,6 +214,13 @@ impl Applicant {
 #[cfg(all(test, not(madsim)))]
 mod tests {
     use super::*;
+
+    #[test]
+    fn keys_are_on_the_documented_curve() {
+        for key in [new_key().unwrap(), new_authority().unwrap().key] {
+            assert_eq!(KeyPair::from_pem(&key).unwrap().algorithm(), &rcgen::PKCS_ECDSA_P256_SHA256);
+        }
+    }
 
     #[test]
     fn a_request_cannot_choose_the_names_or_the_powers_of_its_certificate() {

@@ -157,6 +157,9 @@ pub const BACKUP_STALL: Duration = Duration::from_secs(30);
 
 /// How long connecting to an executor, and a call to it, may take.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(1);
+/// How many connections to executors a leader opens at once, and how long it then waits for each further one. An
+/// executor that is not called gets its tasks with its next heartbeat.
+pub(crate) const EXECUTOR_CONNECTS: (u32, Duration) = (64, Duration::from_millis(10));
 /// Maximum number of connections to one port. A low open-file limit (`ulimit -n`) reduces this number: a
 /// master reserves 512 file descriptors for itself, and each of its two ports gets half of the rest.
 pub const CONNECTIONS: usize = 16 * 1024;

@@ -9,7 +9,6 @@ use crate::{
 };
 use bytes::Bytes;
 use clap::{Args, ValueEnum};
-use quorate_proto::v1 as pb;
 use rustix::process::Signal;
 use serde_json::json;
 use std::{
@@ -34,8 +33,6 @@ const PATIENCE: Duration = Duration::from_secs(30);
 /// Time without a failure before and after each round.
 const CALM: Duration = Duration::from_secs(1);
 const POLL: Duration = Duration::from_millis(20);
-/// A master counts as recovered if it lacks at most this many entries.
-const MAX_LAG: u64 = 50;
 
 /// How the leader goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -142,7 +139,7 @@ impl FailoverArgs {
     ) -> Result<Vec<Duration>, Failure> {
         let mut pauses = Vec::new();
         for round in 1..=self.rounds {
-            let leader = wait_for_all_masters(local, cluster).await?;
+            let leader = local.settled_leader(cluster, PATIENCE).await?;
             sleep(CALM).await;
 
             let gone = Instant::now();
@@ -159,7 +156,8 @@ impl FailoverArgs {
 
             self.bring_back(local, leader).await?;
             output::note(&format!(
-                "{round:4}: node {leader} goes ({}), {:.0} ms",
+                "{round:4}: node {} goes ({}), {:.0} ms",
+                leader + 1,
                 self.how.name(),
                 ms(pause)
             ));
@@ -169,7 +167,7 @@ impl FailoverArgs {
     }
 
     async fn take_away(&self, local: &mut LocalCluster, leader: usize) {
-        let Some(master) = local.masters.get_mut(leader - 1) else { return };
+        let master = &mut local.masters[leader];
         match self.how {
             How::Kill => master.kill().await,
             How::Terminate => master.signal(Signal::TERM),
@@ -179,7 +177,7 @@ impl FailoverArgs {
 
     /// Continues the former leader if it was frozen, and otherwise starts it again.
     async fn bring_back(&self, local: &mut LocalCluster, leader: usize) -> Result<(), Failure> {
-        let Some(master) = local.masters.get_mut(leader - 1) else { return Ok(()) };
+        let master = &mut local.masters[leader];
 
         if self.how == How::Freeze {
             master.signal(Signal::CONT);
@@ -221,30 +219,6 @@ impl FailoverArgs {
 
 fn ms(time: Duration) -> f64 {
     time.as_secs_f64() * 1_000.0
-}
-
-/// Waits until all masters answer, know the same leader and have almost all of its log. Returns the leader.
-async fn wait_for_all_masters(local: &LocalCluster, cluster: &Client) -> Result<usize, Failure> {
-    let deadline = Instant::now() + PATIENCE;
-    while Instant::now() < deadline {
-        let mut statuses = Vec::new();
-        for endpoint in &local.endpoints {
-            statuses.extend(cluster.status(endpoint).await.ok());
-        }
-
-        let leader = statuses.iter().find(|status| status.role == i32::from(pb::Role::Leader));
-        if let Some(leader) = leader {
-            let has_caught_up = |it: &pb::StatusReply| {
-                it.leader == leader.node && it.applied_index + MAX_LAG >= leader.commit_index
-            };
-            if statuses.len() == local.endpoints.len() && statuses.iter().all(has_caught_up) {
-                return Ok(usize::try_from(leader.node).unwrap_or(1));
-            }
-        }
-
-        sleep(POLL).await;
-    }
-    Err(Failure::refused(format!("not all masters came back within {PATIENCE:?}")))
 }
 
 #[cfg(test)]

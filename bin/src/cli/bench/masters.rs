@@ -3,7 +3,7 @@
 use crate::{cli::status::members_or_note, cluster::Client, output::records};
 use futures::future::join_all;
 use quorate_proto::v1 as pb;
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
 
 /// The status of each master, by its id.
 pub(super) type Statuses = BTreeMap<u64, pb::StatusReply>;
@@ -18,13 +18,6 @@ pub(super) async fn ask(cluster: &Client) -> Statuses {
 
     let answers = join_all(endpoints.iter().map(|endpoint| cluster.status(endpoint))).await;
     answers.into_iter().flatten().map(|status| (status.node, status)).collect()
-}
-
-/// The processor time of this process.
-pub(super) fn processor_time() -> Duration {
-    let time = rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime);
-    let seconds = u64::try_from(time.tv_sec).unwrap_or_default();
-    Duration::new(seconds, u32::try_from(time.tv_nsec).unwrap_or_default())
 }
 
 /// What one master did between two times.

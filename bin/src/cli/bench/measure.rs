@@ -7,6 +7,7 @@ use super::{
 use crate::failure::Failure;
 use futures::future::join_all;
 use hdrhistogram::Histogram;
+use quorate_net::rt::processor_time;
 use std::{
     collections::BTreeMap,
     sync::{Mutex, MutexGuard, PoisonError, atomic::Ordering::Relaxed},
@@ -106,7 +107,7 @@ impl Measure {
         }
 
         let elapsed = baseline.at.elapsed();
-        let processor = masters::processor_time().saturating_sub(baseline.processor);
+        let processor = processor_time().saturating_sub(baseline.processor);
         let events = load.events.load(Relaxed);
         let masters = masters::difference(&baseline.statuses, &masters::ask(load.cluster(0)).await);
 
@@ -128,7 +129,7 @@ impl Measure {
         self.counted().is_measuring = true;
         pace.begin();
         load.events.store(0, Relaxed);
-        Baseline { statuses, at: Instant::now(), processor: masters::processor_time() }
+        Baseline { statuses, at: Instant::now(), processor: processor_time() }
     }
 
     /// Makes the requests of one client. Each is timed from when it was due, so a backlog counts as waiting.

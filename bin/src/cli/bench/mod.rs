@@ -2,6 +2,7 @@
 
 mod etcd;
 mod failover;
+mod fleet;
 mod load;
 mod masters;
 mod measure;
@@ -13,6 +14,7 @@ use crate::{
 };
 use clap::{Args, Subcommand, ValueEnum};
 use failover::FailoverArgs;
+use fleet::FleetArgs;
 use load::{Load, Pace};
 use measure::Measure;
 use quorate_net::rt::Listener;
@@ -34,7 +36,9 @@ Examples:
   Measure Kubernetes-style updates with 100 watchers, against etcd or Quorate:
     quorate bench txn --api etcd --endpoints 127.0.0.1:2379 --clients 64 --watchers 100
   Measure how long writes are unavailable after the leader is killed:
-    quorate bench failover";
+    quorate bench failover
+  Measure what 500 executors cost the masters, and whether their tasks survive a failover:
+    quorate bench fleet";
 
 /// The upper limit of `--clients`, `--connections`, `--watchers` and `--leases`.
 const CLIENTS_MAX: u32 = 10_000;
@@ -108,6 +112,8 @@ pub(super) enum BenchCommand {
     },
     /// Start three local masters, and measure how long writes are unavailable when the leader fails
     Failover(FailoverArgs),
+    /// Start three local masters and many lightweight executors, and measure their load and their recovery from failures
+    Fleet(FleetArgs),
     /// Run a server that responds immediately without doing any work, to measure the limits of the machine and HTTP/2
     Floor {
         /// Address to listen on, as HOST:PORT
@@ -128,6 +134,7 @@ impl BenchCommand {
             | Self::Timestamp(load)
             | Self::Assign(load)
             | Self::Call { load, .. } => load.threads,
+            Self::Fleet(fleet) => fleet.threads,
             Self::Failover(_) | Self::Floor { .. } => 1,
         }
     }
@@ -150,6 +157,7 @@ impl BenchCommand {
                 LoadArgs { command, ..load }.run(Kind::Call, shared).await
             }
             Self::Failover(failover) => failover.run(shared.output).await,
+            Self::Fleet(fleet) => fleet.run(shared.output).await,
             Self::Floor { address } => floor(&address).await,
         }
     }

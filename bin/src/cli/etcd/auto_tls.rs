@@ -2,7 +2,7 @@
 
 use super::{flags::Given, list};
 use crate::{
-    cli::certs::{subject, write_file},
+    cli::certs::{new_key, subject, write_file},
     config::values::parse_number,
     failure::Failure,
 };
@@ -10,7 +10,6 @@ use quorate_net::{
     address_of_url,
     tls::{Tls, TlsFiles, TlsOptions},
 };
-use rcgen::KeyPair;
 use std::{fs, os::unix::fs::PermissionsExt as _, path::Path};
 
 /// The most years for which a certificate is made.
@@ -65,7 +64,7 @@ fn make(given: &Given, folder: &Path, side: &str) -> Result<(), Failure> {
     let params = subject("etcd", addresses.filter_map(host).collect(), 365 * years as u16)?;
 
     // The certificate comes last, because it marks the folder as complete.
-    let key = KeyPair::generate()?;
+    let key = new_key()?;
     write_file(&folder.join("key.pem"), &key.serialize_pem(), 0o600)?;
     write_file(&folder.join("cert.pem"), &params.self_signed(&key)?.pem(), 0o644)
 }

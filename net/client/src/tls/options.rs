@@ -37,6 +37,9 @@ pub struct TlsOptions {
     pub revokes_by_serial: bool,
     /// Host names match by Go's rules, as in etcd. Those are wider: `*.etcd` covers `a.etcd`, for example.
     pub matches_names_as_go: bool,
+    /// Keys are exchanged with X25519 or P-256. Otherwise servers choose P-384, which is stronger, but makes a handshake
+    /// several times as expensive.
+    pub omits_p384_key_exchange: bool,
 }
 
 impl TlsOptions {
@@ -50,6 +53,9 @@ impl TlsOptions {
         let mut provider =
             CryptoProvider { signature_verification_algorithms: *ALGORITHMS, ..curves::of_ring() };
 
+        if self.omits_p384_key_exchange {
+            provider.kx_groups.retain(|group| group.name() != rustls::NamedGroup::secp384r1);
+        }
         if let Some(chosen) = &self.ciphers {
             let is_chosen = |name| chosen.iter().any(|it| it == name);
             provider

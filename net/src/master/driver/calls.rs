@@ -4,11 +4,12 @@ use crate::{
     dial::Connection,
     errors::refusal_of,
     shared::{
-        limits::{CALL_TIMEOUT, REPLY_BYTES},
+        limits::{CALL_TIMEOUT, EXECUTOR_CONNECTS, REPLY_BYTES},
         rt::timeout,
     },
 };
 use quorate_client::Channels;
+use quorate_core::types::Time;
 use quorate_proto::{
     v1::{
         self as pb, executor_call::Body as Call, executor_call_reply::Body as Reply,
@@ -26,6 +27,28 @@ pub(super) enum Outgoing {
     PreDispatch(Box<v2::PreDispatchRequest>),
 }
 
+/// Limits how fast connections to executors are opened.
+///
+/// A large fleet does not fit into the cache of connections. Without a limit, nearly every task would then cost a TLS
+/// handshake, and the handshakes would delay the heartbeats.
+#[derive(Debug, Default)]
+pub(super) struct ConnectRate {
+    used_until: Time,
+}
+
+impl ConnectRate {
+    /// Whether one more connection may be opened now.
+    pub(super) fn admit(&mut self, now: Time) -> bool {
+        let (burst, period) = EXECUTOR_CONNECTS;
+        let until = self.used_until.max(now) + period;
+        let is_admitted = until <= now + burst * period;
+        if is_admitted {
+            self.used_until = until;
+        }
+        is_admitted
+    }
+}
+
 /// A client for the executor at the other end.
 pub(crate) fn executor(channel: Connection) -> ExecutorServiceClient<Connection> {
     ExecutorServiceClient::new(channel).max_decoding_message_size(REPLY_BYTES)
@@ -35,11 +58,9 @@ pub(crate) fn executor(channel: Connection) -> ExecutorServiceClient<Connection>
 pub(super) async fn call(
     channels: &Channels,
     address: &str,
+    channel: Connection,
     call: Outgoing,
 ) -> Option<pb::ExecutorCallReply> {
-    let channel =
-        channels.get(address).inspect_err(|why| tracing::warn!(%why, "an executor's address")).ok()?;
-
     match timeout(CALL_TIMEOUT, send(channel, call)).await {
         Some(Ok(body)) => Some(pb::ExecutorCallReply { body: Some(body) }),
         Some(Err(status)) => {
@@ -78,5 +99,22 @@ async fn send_v1(channel: Connection, call: pb::ExecutorCall) -> Result<Reply, S
         }
         Some(Call::Stop(request)) => client.stop(request).await.map(|reply| Reply::Stop(reply.into_inner())),
         None => Err(Status::invalid_argument("the call names nothing to do")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn connections_are_opened_in_one_burst_and_then_at_a_fixed_rate() {
+        let (burst, period) = EXECUTOR_CONNECTS;
+        let mut rate = ConnectRate::default();
+
+        for (periods, expected) in [(0, burst), (1, 1), (1, 0), (4, 3), (100 * burst, burst)] {
+            let now = Time(0) + periods * period;
+            let admitted = (0..10 * burst).filter(|_| rate.admit(now)).count();
+            assert_eq!(admitted, expected as usize, "after {periods} periods");
+        }
     }
 }

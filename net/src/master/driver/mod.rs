@@ -28,7 +28,7 @@ use crate::{
     },
     shared::rt::{self, Duration, Instant, Semaphore, Sleep, broadcast, mpsc, oneshot, select},
 };
-use calls::Outgoing;
+use calls::{ConnectRate, Outgoing};
 use cold::ColdReaders;
 use quorate_core::{
     Input, Node, Output,
@@ -98,6 +98,7 @@ pub(crate) struct Driver {
     given_up: Vec<Box<State>>,
     /// One permit for each call to an executor that may be in flight.
     calls: Arc<Semaphore>,
+    connect_rate: ConnectRate,
     stop: Option<StopReason>,
     /// Records the inputs and outputs of the node.
     tape: Option<Box<dyn Recorder>>,
@@ -135,6 +136,7 @@ impl Driver {
             inputs: 0,
             own: VecDeque::new(),
             calls: Arc::new(Semaphore::new(CALLS_INFLIGHT)),
+            connect_rate: ConnectRate::default(),
             stop: None,
             tape: None,
             events: 0,
@@ -422,17 +424,26 @@ impl Driver {
         drop(self.outlets.snapshots.send(work));
     }
 
-    /// Calls an executor in the background. With too many calls in flight, the call counts as unanswered at once.
+    /// Calls an executor in the background. With too many calls in flight or too many new connections, the call counts
+    /// as unanswered at once.
     fn call(&mut self, key: CallKey, address: String, call: Outgoing) {
-        let Ok(permit) = Arc::clone(&self.calls).try_acquire_owned() else {
+        let channels = Arc::clone(&self.outlets.channels);
+        let permit = Arc::clone(&self.calls).try_acquire_owned().ok();
+        let Some(permit) =
+            permit.filter(|_| channels.contains(&address) || self.connect_rate.admit(self.clock.now().time))
+        else {
             self.own.push_back(Work::Input(Input::CallDone { key, reply: None }));
             return;
         };
 
+        // The connection is cached at once, so that the next call to this executor does not count as a new one.
+        let channel = channels.get(&address).inspect_err(|why| tracing::warn!(%why, "an executor's address"));
         let lanes = self.outlets.lanes.clone();
-        let channels = Arc::clone(&self.outlets.channels);
         rt::spawn(async move {
-            let reply = calls::call(&channels, &address, call).await;
+            let reply = match channel {
+                Ok(channel) => calls::call(&channels, &address, channel, call).await,
+                Err(_) => None,
+            };
             drop(permit);
             lanes.control(Input::CallDone { key, reply: reply.map(Box::new) }).await;
         });

@@ -18,6 +18,15 @@ use std::collections::{BTreeMap, BTreeSet};
 /// No heartbeat waits longer than this fraction of the lease, so that an agent can reach other masters when some of them hang.
 const HEARTBEAT_TRIES: u32 = 4;
 
+/// The time from which the lease of a registration counts, if that was first requested at `sent`.
+///
+/// A lease that may end before its first heartbeat is answered counts as ended already. The agent then starts nothing
+/// until that answer, instead of starting tasks, killing them and registering again.
+pub(super) fn first_lease_start(sent: Time, ttl: Duration, now: Time) -> Time {
+    let ended_start = Time(now.0.saturating_sub(ttl.as_nanos() as u64));
+    if sent + ttl < now + ttl / HEARTBEAT_TRIES { sent.min(ended_start) } else { sent }
+}
+
 /// What an agent knows while it is registered.
 #[derive(Clone, Debug)]
 pub(super) struct Serving {

@@ -1,6 +1,9 @@
 //! Registering and deregistering, each through a session of its own.
 
-use super::{Agent, AgentTrace, Stage, heartbeat::Serving};
+use super::{
+    Agent, AgentTrace, Stage,
+    heartbeat::{self, Serving},
+};
 use crate::{
     command::LogCommand,
     config::LeaseTimes,
@@ -274,6 +277,7 @@ impl Agent {
             return self.stop();
         }
 
+        let sent = heartbeat::first_lease_start(sent, ttl, now);
         mark::reach_if(now >= sent + ttl, CodePath::AgentRegisteredLate);
         let session = request.session;
         // The masters may be another cluster that took over the state of the old one, and has terms of its own.

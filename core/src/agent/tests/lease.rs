@@ -88,6 +88,26 @@ fn late_and_repeated_answers_change_nothing() {
 }
 
 #[test]
+fn the_first_heartbeat_has_time_for_its_answer_however_long_the_registration_took() {
+    for took_ms in (0..=8_000).step_by(250) {
+        let mut world = World::new();
+        world.now = world.now + ms(10_000);
+        let (key, _) = world.request();
+        world.answer(key, opened());
+        let (register, _) = world.request();
+        let sent = world.now;
+        world.now = sent + ms(took_ms);
+        world.registered(register, 9);
+        assert!(world.agent.deadline() <= Some(sent + ms(5_000)), "after {took_ms} ms");
+
+        let (key, _) = world.heartbeat();
+        world.pass(ms(1_200));
+        world.acknowledge(key, 1, 1, Vec::new());
+        assert!(!world.fenced() && world.agent.deadline() > Some(world.now), "after {took_ms} ms");
+    }
+}
+
+#[test]
 fn a_refused_registration_is_reported_and_retried() {
     let mut world = World::new();
     let (key, _) = world.request();

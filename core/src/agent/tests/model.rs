@@ -274,6 +274,9 @@ impl Model {
                 if request.incarnation == self.incarnation() =>
             {
                 self.deadline = self.first_sent[&request.incarnation] + ms(TTL);
+                if self.deadline < self.now + ms(TTL / 4) {
+                    self.deadline = self.deadline.min(self.now.max(Time(0) + ms(TTL)));
+                }
                 self.fence_at = if self.now < self.deadline { self.deadline } else { self.now + ms(TTL) };
             }
             _ => {}

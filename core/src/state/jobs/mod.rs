@@ -206,10 +206,11 @@ impl Feature for Tables {
         let txn = &mut txn.with(self);
 
         if level == IDENTITY_LEVEL {
-            let had_holdovers = !txn.tables().holdovers.all.is_empty();
+            let tables = txn.tables();
+            let frees_capacity = !tables.holdovers.all.is_empty() || !tables.fleet.shutting_down.is_empty();
             fleet::forget_identities(txn);
-            // Tasks may have waited for their capacity.
-            if had_holdovers {
+            // Tasks may have waited for the capacity of holdovers, or of executors that were shutting down.
+            if frees_capacity {
                 placement::postpone(txn);
             }
         }

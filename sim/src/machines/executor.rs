@@ -153,6 +153,9 @@ pub struct Executor {
     pub(crate) spoilers: u32,
     /// While its agent restarts in place: what that has handed over.
     pub(crate) handover: Option<Vec<u8>>,
+    /// Added to the keys of its requests on the network. An agent that restarts in place before it is registered counts
+    /// its keys anew, and the answers to the last program must not reach it.
+    pub(crate) key_offset: u64,
     /// `None`: its program has no durable identity.
     pub(crate) directory: Option<DataDirectory>,
     /// What the guards of attempts with `disconnect` keep for the next agent, by serial number.
@@ -198,6 +201,7 @@ impl Executor {
             reads_tails: false,
             spoilers: 0,
             handover: None,
+            key_offset: 0,
             directory: None,
             survivors: BTreeMap::new(),
             dependency_outages: 0,

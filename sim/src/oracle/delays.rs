@@ -8,7 +8,7 @@ use quorate_core::{
 };
 use quorate_proto::v1::{self as pb, TaskState};
 
-/// Backoffs grow in fractions of a millisecond, which are ignored here: the real ones are longer by at most this much.
+/// Rounding makes the real backoffs longer by at most this much.
 const ROUNDED_PERCENT: u64 = 5;
 const ROUNDED_MS: u64 = 5;
 

@@ -353,10 +353,12 @@ impl Jobs {
             touched.iter().any(|it| matches!(it, RecordId::JobVersion((job, _)) if *job == key.job));
         if !is_switched && new.failures_total > old.failures_total {
             let retry = state.job(&key.job).and_then(|job| job.specification().retry).unwrap_or_default();
-            let grow = |ms: u64, _| {
-                (ms * u64::from(retry.backoff_growth_percent.max(100)) / 100).min(retry.backoff_max_ms)
+            // In microseconds, or a backoff of 1 ms would never grow.
+            let grow = |us: u64, _| {
+                (us * u64::from(retry.backoff_growth_percent.max(100)) / 100)
+                    .min(retry.backoff_max_ms * 1_000)
             };
-            let backoff_ms = (1..new.failures).fold(retry.backoff_initial_ms, grow);
+            let backoff_ms = (1..new.failures).fold(retry.backoff_initial_ms * 1_000, grow) / 1_000;
             delays::waits(ledger, state, (index, key), new, Some(backoff_ms.min(retry.backoff_max_ms)));
         }
         if new.moves > old.moves {

@@ -280,6 +280,7 @@ impl World {
             let hindered = master.pauses + master.stalls + master.full > 0
                 || !master.slow.is_empty()
                 || !master.steps.is_empty()
+                || master.busy_until > self.time
                 || master.disk.failing;
             // The log up to that point must be applied first, which can take longer for a master that is cut off.
             let carried = master

@@ -366,6 +366,7 @@ impl World {
         }
         self.watch_asking(at, key, &request);
         self.executors[at].asked.insert(key, Asked { request, sent });
+        let key = RequestKey(key.0 + self.executors[at].key_offset);
         let origin = Origin::Agent { executor: place, run, key };
         self.queue.push(limit, Event::AgentTimeout { executor: place, run, key });
         if kind == MessageKind::AgentHeartbeat && self.executors[at].heartbeat_holds > 0 {
@@ -423,7 +424,10 @@ impl World {
         if executor.run != run {
             return;
         }
-        let Some(asked) = executor.asked.remove(&key) else { return self.broker_answered(place, key, reply) };
+        let own = key.0.checked_sub(executor.key_offset);
+        let Some((key, asked)) = own.and_then(|own| executor.asked.remove_entry(&RequestKey(own))) else {
+            return self.broker_answered(place, key, reply);
+        };
         let Ok(answer) = reply.map(Answer::decode).transpose() else {
             return self.ledger.report(Invariant::Contract, "an answer does not decode".to_owned());
         };

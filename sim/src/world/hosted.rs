@@ -82,7 +82,16 @@ impl World {
         let is_own = !SYSTEM_JOBS.contains(&attempt.task.job.as_str())
             || is_adopting
             || id.is_some_and(|id| id.0 == u64::from(attempt.task.number));
-        self.ledger.check(Invariant::RightMachine, is_own && suits(specification, &machine), || {
+        // An attempt that was placed before its submitted job was first changed has only the options that every
+        // executor follows anyway.
+        let adopted = pb::JobOptions {
+            placement: Some(pb::PlacementRules::default()),
+            inherit_environment: true,
+            update: specification.options().update,
+            ..Default::default()
+        };
+        let is_suitable = *specification.options() == adopted || suits(specification, &machine);
+        self.ledger.check(Invariant::RightMachine, is_own && is_suitable, || {
             format!("{attempt} starts on machine {place}, executor {id:?}, with {specification:?}")
         });
 

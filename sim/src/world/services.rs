@@ -13,6 +13,9 @@ use quorate_core::{
 };
 use quorate_proto::{v1 as pb, v2};
 
+/// More requests than an agent makes in any run.
+const KEYS_OF_A_PROGRAM: u64 = 1 << 24;
+
 impl World {
     /// Returns whether the agent has handed over.
     pub(super) fn begin_upgrade(&mut self, place: u8) -> bool {
@@ -70,6 +73,9 @@ impl World {
                 executor.take_held().into_iter().filter(|it| !matches!(it, ExecutorInput::Reply { .. }));
             Vec::from_iter(held).into_iter().for_each(|input| executor.hold(input));
             executor.asked.clear();
+            if handover.is_empty() {
+                executor.key_offset += KEYS_OF_A_PROGRAM;
+            }
             executor.beat_at = Time(0);
             executor.agent = Some(agent);
             self.agent_stepped(at);

@@ -137,6 +137,10 @@ impl World {
         }
         let now = master.clock.now(self.time);
         master.ended_at = node.raft().last_index();
+        if let (Input::DiskDamaged, Some(told)) = (&*seen, &mut master.told_damage) {
+            // A busy node hears of the damage late, when its log may have grown.
+            (told.time, told.last) = (self.time, master.ended_at);
+        }
         master.handed_over = node.raft().transferring().is_some();
         master.short = disk_space::refused_for(node.state()).is_some();
         if let Some(oracles) = &mut self.oracles {

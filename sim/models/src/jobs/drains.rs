@@ -82,7 +82,8 @@ impl Jobs {
 
         // A restart of the executor does not wait for the tasks that survive it.
         let is_drained = fleet.registration(attempt.executor).is_some_and(|it| it.drain.is_some());
-        let may_be_restart = judge.settings.keeps_survivors && !is_drained;
+        let is_disturbed = fleet.calm_of(judge, attempt.executor) > judge.now;
+        let may_be_restart = judge.settings.keeps_survivors && (!is_drained || is_disturbed);
         let other = self.open.iter().find(|other| {
             let other = &self.attempts[other];
             other.executor == attempt.executor

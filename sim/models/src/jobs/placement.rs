@@ -5,6 +5,7 @@ use crate::{
     failover::{Failover, Registration},
     job_file::JobFile,
     judge::{Judge, Promise},
+    observation::Scope,
 };
 use core::time::Duration;
 use quorate_core::types::{ExecutorId, JobId, Time};
@@ -44,7 +45,7 @@ impl Jobs {
 
         for (id, job) in &self.jobs {
             for (number, task) in job.pending_tasks() {
-                let kept = kept_executor(fleet, job, task);
+                let kept = kept_executor(judge, fleet, job, task);
                 if kept.is_none() && job.vacancy.is_none() {
                     continue;
                 }
@@ -169,7 +170,7 @@ fn has_capacity(registration: &Registration, occupants: &[&JobFile], file: &JobF
 }
 
 /// The executor on which a failed task of a service keeps its capacity.
-fn kept_executor(fleet: &Failover, job: &Job, task: &Task) -> Option<ExecutorId> {
+fn kept_executor(judge: &Judge<'_>, fleet: &Failover, job: &Job, task: &Task) -> Option<ExecutorId> {
     let file = &job.status.file;
     let retry = task.retry.filter(|retry| retry.failed_at != Time(0))?;
     let registration = fleet.registration(retry.executor)?;
@@ -184,6 +185,10 @@ fn kept_executor(fleet: &Failover, job: &Job, task: &Task) -> Option<ExecutorId>
         && file.volumes.is_empty()
         && registration.drain.is_none()
         && registration.drain_changed_at < task.since
+        // An executor that shuts down takes no tasks, even if it comes back under the same registration.
+        && registration.machine.is_some_and(|machine| {
+            !registration.has_identity || judge.calm.undisturbed(Scope::Executor(machine)) < task.since
+        })
         && job.reconfigured_at < task.since;
     is_kept.then_some(retry.executor)
 }

@@ -11,7 +11,7 @@ use crate::plan::{
         workloads::submitted_jobs::batch,
     },
 };
-use quorate_core::limits::PARKED_MS;
+use quorate_core::{level::FIRST_LEVEL, limits::PARKED_MS};
 
 /// Now and then an executor restarts or is cut off, for less or more than its lease.
 pub(crate) fn failures(draft: &mut Draft) {
@@ -71,7 +71,10 @@ pub(crate) fn drains(draft: &mut Draft) {
 
         let first = draft.executor();
         if draft.percent(12) {
-            draft.ask(operator, at_ms, Operation::RemoveExecutor { which: first });
+            // At the first level, a removed executor stays listed until its lease ends, and so can be removed again.
+            for _ in 0..=u8::from(draft.plan.masters.programs.contains(&FIRST_LEVEL)) {
+                draft.ask(operator, at_ms, Operation::RemoveExecutor { which: first });
+            }
             continue;
         }
         for which in first..=first + u8::from(draft.percent(60)) {

@@ -10,8 +10,8 @@ from programs import TOOLS
 
 PROGRAMS = TOOLS / "valgrind/bin"
 PATIENCE_SECONDS = 300
-# The functions of mimalloc that Rust's allocator calls for new memory.
-ALLOCATES = re.compile(r"mi_(malloc|zalloc|realloc)_aligned$")
+# The functions that Rust calls for new memory. Those of the allocator behind them change with its version.
+ALLOCATES = re.compile(r"__rustc::__rust_(alloc|alloc_zeroed|realloc)$")
 
 
 def callgrind(directory: pathlib.Path) -> list[str]:

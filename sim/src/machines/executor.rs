@@ -154,7 +154,7 @@ pub struct Executor {
     /// While its agent restarts in place: what that has handed over.
     pub(crate) handover: Option<Vec<u8>>,
     /// Added to the keys of its requests on the network. An agent that restarts in place before it is registered counts
-    /// its keys anew, and the answers to the last program must not reach it.
+    /// its keys again, and the answers to the last program must not reach it.
     pub(crate) key_offset: u64,
     /// `None`: its program has no durable identity.
     pub(crate) directory: Option<DataDirectory>,

@@ -57,7 +57,7 @@ impl Dispatch {
 
     /// A task has changed: if it was assigned or is to stop, its executor is called.
     pub(crate) fn task_changed(&mut self, state: &State, key: &TaskKey) {
-        let Some(task) = state.task(key) else { return };
+        let Some(task) = state.task(key).filter(|task| task.executor != 0) else { return };
         if state.task_facts(key).stop.is_some() {
             self.queue_call(Step::Stop, key, task);
         } else if task.state() == pb::TaskState::Assigned {

@@ -67,7 +67,9 @@ pub(crate) fn reconcile_jobs(txn: &mut Txn<'_>) {
     });
     let woken =
         tables.relations.wakes.iter().take_while(|(wake, _)| *wake <= txn.time.0).take(piece(EXPIRIES));
-    let changed = changed.filter(|id| tables.jobs.demand(id).is_some());
+    // The tasks of a job are neighbours, so each job is looked up only once for them.
+    let mut last = None;
+    let changed = changed.filter(|id| last.replace(*id) != Some(id) && tables.jobs.demand(id).is_some());
     let dirty = BTreeSet::from_iter(changed.chain(woken.map(|(_, id)| id)).cloned());
     dirty.into_iter().for_each(|id| txn.mark_dirty(id));
 

@@ -77,6 +77,8 @@ pub(super) struct Tree {
     live: usize,
     /// No key of this tree has a version later than this revision.
     changed: Revision,
+    /// The position in the node of the last edit. The keys of one entry are mostly neighbours, so a search begins there.
+    last_edit: usize,
     node: Arc<Node>,
 }
 
@@ -91,8 +93,18 @@ fn child_for(children: &[Tree], key: &[u8]) -> usize {
     children[1..].partition_point(|child| *child.floor <= *key)
 }
 
-fn search(slots: &[Slot], key: &[u8]) -> Result<usize, usize> {
-    slots.binary_search_by(|slot| slot.newest.key().cmp(key))
+/// Like [`slice::partition_point`], but takes at most three comparisons if the result is `guess` or follows it.
+fn partition_near<T>(items: &[T], guess: usize, is_before: impl Fn(&T) -> bool) -> usize {
+    let (front, back) = items.split_at(guess.min(items.len()));
+    if let [earlier @ .., last] = front
+        && !is_before(last)
+    {
+        return earlier.partition_point(is_before);
+    }
+
+    let near = back.iter().take(2).take_while(|item| is_before(item)).count();
+    let far = if near == 2 { back[near..].partition_point(is_before) } else { 0 };
+    front.len() + near + far
 }
 
 impl Tree {
@@ -107,7 +119,7 @@ impl Tree {
         };
 
         let (live, changed) = sums.unwrap_or_default();
-        Self { floor, live, changed, node: Arc::new(node) }
+        Self { floor, live, changed, last_edit: 0, node: Arc::new(node) }
     }
 
     /// The number of keys that are not deleted.
@@ -117,7 +129,7 @@ impl Tree {
 
     pub(super) fn get(&self, key: &[u8]) -> Option<&Slot> {
         match &*self.node {
-            Node::Leaf(slots) => slots.get(search(slots, key).ok()?),
+            Node::Leaf(slots) => slots.get(slots.binary_search_by(|slot| slot.newest.key().cmp(key)).ok()?),
             Node::Branch(children) => children[child_for(children, key)].get(key),
         }
     }
@@ -141,12 +153,14 @@ impl Tree {
     fn edit_below<T>(&mut self, key: &[u8], edit: impl FnOnce(&mut Option<Slot>) -> T) -> T {
         match Arc::make_mut(&mut self.node) {
             Node::Leaf(slots) => {
-                let found = search(slots, key);
-                let mut slot = found.ok().map(|place| slots.remove(place));
+                let place = partition_near(slots, self.last_edit, |slot| slot.newest.key() < key);
+                self.last_edit = place;
+                let is_found = slots.get(place).is_some_and(|slot| slot.newest.key() == key);
+                let mut slot = is_found.then(|| slots.remove(place));
                 self.live -= usize::from(slot.as_ref().is_some_and(|slot| slot.newest.is_live()));
                 let result = edit(&mut slot);
 
-                if let (Some(slot), Ok(place) | Err(place)) = (slot, found) {
+                if let Some(slot) = slot {
                     self.live += usize::from(slot.newest.is_live());
                     self.changed = self.changed.max(slot.newest.revision());
                     slots.insert(place, slot);
@@ -154,7 +168,8 @@ impl Tree {
                 result
             }
             Node::Branch(children) => {
-                let place = child_for(children, key);
+                let place = partition_near(&children[1..], self.last_edit, |child| *child.floor <= *key);
+                self.last_edit = place;
                 let child = &mut children[place];
                 self.live -= child.live;
                 let result = child.edit_below(key, edit);
@@ -276,5 +291,20 @@ impl<'a> Iterator for Slots<'a> {
             }
         }
         self.leaf.next()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_search_finds_the_same_position_from_every_guess() {
+        for length in 0..8 {
+            let items = Vec::from_iter(0..length);
+            for (guess, position) in (0..10).flat_map(|guess| (0..=length).map(move |it| (guess, it))) {
+                assert_eq!(partition_near(&items, guess, |item| *item < position), position, "from {guess}");
+            }
+        }
     }
 }

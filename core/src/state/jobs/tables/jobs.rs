@@ -9,7 +9,7 @@ use crate::{
             facts::{Job, Task},
             legacy::Placer,
             slots::{Need, SlotLedger},
-            states::{is_applied_service, is_terminal, may_run},
+            states::{is_applied_service, is_ended, is_terminal, may_run},
         },
         records::{Delta, Record, Stamp, replacement, require_own_id, set},
     },
@@ -77,35 +77,31 @@ impl Table {
         };
     }
 
-    /// Follows a task's record that was put or deleted.
-    fn task_changed(&mut self, key: &TaskKey, new: Option<&Arc<Task>>) {
-        let old = match new {
-            Some(task) => self.tasks.insert(key.clone(), Arc::clone(task)),
-            None => self.tasks.remove(key),
-        };
-        let mut counts = self.counts.get(&key.job).copied().unwrap_or_default();
+    /// Adds a task to the queue of submitted jobs and to its executor's slots, or removes it.
+    fn list(&mut self, key: &TaskKey, need: Need, task: &pb::Task, delta: Delta) {
+        self.legacy.list(key, need, task, delta);
+        match delta {
+            Delta::Add => self.slots.learn(key, need, task),
+            Delta::Remove => self.slots.forget(key, need, task),
+        }
+    }
 
-        if let Some(old) = &old {
-            let need = self.need_of(key, old);
-            self.legacy.list(key, need, old, Delta::Remove);
-            self.slots.forget(key, need, old);
-            let count = counter(&mut counts, old.state());
+    /// Moves a task from the count of one state to that of another. `None`: it does not exist.
+    fn recount(&mut self, key: &TaskKey, old: Option<TaskState>, new: Option<TaskState>) {
+        let counts = self.counts.entry(key.job.clone()).or_default();
+        if let Some(old) = old {
+            let count = counter(counts, old);
             debug_assert!(*count > 0, "task {key} was counted in its state");
             *count = count.saturating_sub(1);
-            self.tasks_in[old.state() as usize] -= 1;
+            self.tasks_in[old as usize] -= 1;
         }
         if let Some(new) = new {
-            let need = self.need_of(key, new);
-            self.legacy.list(key, need, new, Delta::Add);
-            self.slots.learn(key, need, new);
-            *counter(&mut counts, new.state()) += 1;
-            self.tasks_in[new.state() as usize] += 1;
+            *counter(counts, new) += 1;
+            self.tasks_in[new as usize] += 1;
         }
 
-        if counts == pb::TaskCounts::default() {
+        if *counts == pb::TaskCounts::default() {
             self.counts.remove(&key.job);
-        } else {
-            self.counts.insert(key.job.clone(), counts);
         }
     }
 
@@ -328,28 +324,33 @@ impl Record for Task {
     type Tables = Tables;
 
     fn changed(tables: &mut Tables, key: &TaskKey, new: Option<Self>) {
-        let jobs = &tables.jobs;
-        let old = tables.jobs.task(key);
-        let service = jobs.job(&key.job).filter(|job| is_applied_service(job));
+        let Tables { jobs, scheduler, service_claims, .. } = tables;
+        let new = new.map(Arc::new);
+        let old = match &new {
+            Some(task) => jobs.tasks.insert(key.clone(), Arc::clone(task)),
+            None => jobs.tasks.remove(key),
+        };
+        let (old, new) = (old.as_deref(), new.as_deref());
+        jobs.recount(key, old.map(|task| task.state()), new.map(|task| task.state()));
 
         // An attempt that stays on its executor takes the same room as before.
-        let stays = old.zip(new.as_ref()).is_some_and(|(old, new)| {
+        let stays = old.zip(new).is_some_and(|(old, new)| {
             old.executor != 0 && (old.executor, old.epoch) == (new.executor, new.epoch)
         });
-        for (task, delta) in replacement(old, new.as_ref()).filter(|_| !stays) {
-            tables.scheduler.count(
-                key,
-                task,
-                jobs.need_of(key, task).slots,
-                jobs.demand_of(key, task),
-                delta,
-            );
-            if let Some(service) = service {
-                tables.service_claims.list(key, task, service.specification().is_system(), delta);
-            }
-        }
+        let need = jobs.need(&key.job);
 
-        tables.jobs.task_changed(key, new.map(Arc::new).as_ref());
+        // A task that has ended is in no index.
+        for (task, delta) in replacement(old, new).filter(|(task, _)| !is_ended(task.state())) {
+            let demand = jobs.demand_of(key, task);
+            let need = demand.map_or(need, |demand| Need { slots: demand.slots, ..need });
+            if !stays {
+                scheduler.count(key, task, need.slots, demand, delta);
+                if let Some(service) = jobs.job(&key.job).filter(|job| is_applied_service(job)) {
+                    service_claims.list(key, task, service.specification().is_system(), delta);
+                }
+            }
+            jobs.list(key, need, task, delta);
+        }
     }
 
     fn stored(tables: &Tables, key: &TaskKey) -> Option<Self> {

@@ -291,7 +291,7 @@ pub enum Reason {
     Lead,
     /// Committed entries wait to be applied.
     Apply,
-    /// A request has timed out.
+    /// A request has timed out, or heartbeats are due to be forwarded.
     Request,
     /// A node without a vote asks its peers again.
     Hello,

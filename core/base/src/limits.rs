@@ -61,6 +61,9 @@ pub const RELEASED_ENTRIES: u64 = 32 * 1024;
 pub const WRITE_BYTES: usize = 1024 * 1024;
 /// Reads that wait for their confirmation, or until their index is applied.
 pub const PENDING_READS: usize = 16 * 1024;
+/// How often in one heartbeat interval a follower forwards the heartbeats of executors, and a leader starts a quorum
+/// round only for them.
+pub const PACED_BATCHES: u32 = 10;
 /// Maximum number of requests in progress on one master, including forwarded requests.
 pub const PENDING_REQUESTS: usize = 16 * 1024;
 /// Requests that may wait beyond [`PENDING_REQUESTS`] if they renew leases of keys, because leases expire under any load.

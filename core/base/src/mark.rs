@@ -496,6 +496,8 @@ marks! {
     PreviousVersionPlaced = "job: a task starts in the previous version during a rolling update",
     CanariesPromoted = "job: a user promotes the canaries of a rolling update",
     CanariesPromotedByTime = "job: the canaries of a rolling update have been healthy for `promote_after`",
+    ReadPaced = "raft: a paced read waits briefly to share a round with others",
+    HeartbeatHeld = "node: a follower holds an executor's heartbeat back, to forward it with others",
 }
 
 #[cfg(feature = "marks")]

@@ -326,7 +326,7 @@ impl Raft {
     #[must_use]
     pub fn next_deadline(&self) -> Time {
         match &self.leading {
-            Some(leading) => leading.heartbeat_at.min(leading.chunks.due()),
+            Some(leading) => leading.heartbeat_at.min(leading.chunks.due()).min(leading.reads.pause_end()),
             None => self.election_at,
         }
     }
@@ -504,7 +504,8 @@ impl Raft {
         }
 
         if let Some(leading) = &self.leading {
-            print.add((leading.first_of_term, leading.changes_until, leading.confirms, &leading.reads));
+            print.add((leading.first_of_term, leading.changes_until, leading.confirms));
+            leading.reads.fingerprint(self.now, print);
             print.add((leading.sent_timeout_now, leading.given_up_on, &leading.agreement));
             print.add_time(leading.heartbeat_at);
             leading.chunks.fingerprint(self.now, print);

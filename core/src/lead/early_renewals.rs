@@ -32,6 +32,8 @@ pub(crate) struct EarlyRenewals {
     promised: BTreeMap<i64, ClusterTime>,
     /// The leases whose renewal must still be proposed.
     unproposed: BTreeSet<i64>,
+    /// Until this time, renewals are collected for one entry, instead of costing a sync each.
+    collects_until: Time,
     /// When the leases end whose grants are not applied yet, by the index of the grant.
     granting: BTreeMap<Index, ClusterTime>,
     /// The time of the last expiry that this leader has tried to propose.
@@ -127,7 +129,8 @@ impl EarlyRenewals {
     pub(crate) fn due(&self, now: Time, state: &State, is_allowed: bool) -> Option<(Vec<i64>, bool)> {
         let is_recorded = self.recorded_from.is_some();
         let is_wanted = is_allowed && now < self.slow_until && state.next_key_lease_end().is_some();
-        if self.are_proposed() && is_wanted == is_recorded {
+        let may_wait = now < self.collects_until && self.unproposed.len() < piece(RENEWED_LEASES);
+        if (self.are_proposed() || may_wait) && is_wanted == is_recorded {
             return None;
         }
 
@@ -137,11 +140,13 @@ impl EarlyRenewals {
         Some((ids, early))
     }
 
-    /// Notes that what was [`due`](Self::due) is in the log at `index`.
-    pub(crate) fn proposed(&mut self, ids: &[i64], early: bool, index: Index) {
+    /// Notes that what was [`due`](Self::due) is in the log at `index`. Further renewals are collected until `next_at`.
+    pub(crate) fn proposed(&mut self, ids: &[i64], early: bool, index: Index, next_at: Time) {
         for id in ids {
             self.unproposed.remove(id);
         }
+        // An expiry waits for all renewals, so the last of a long list must not be held back.
+        self.collects_until = if self.are_proposed() { next_at } else { Time(0) };
         self.recorded_from = early.then(|| self.recorded_from.unwrap_or(index));
     }
 }

@@ -11,15 +11,30 @@ use super::{
 };
 use crate::{
     contract::Lane,
+    limits::PACED_BATCHES,
     mark::{self, CodePath},
     query::{Query, Response},
-    types::{NodeId, RequestKey, Term},
+    types::{NodeId, RequestKey, Term, Time},
 };
 use quorate_proto::{
     message,
     v1::{self as pb, RefusalReason, client_reply, envelope},
     v2,
 };
+
+/// The heartbeats of executors that a follower has yet to forward. It pauses briefly after each batch, so that a large
+/// fleet does not wake the leader for every heartbeat.
+#[derive(Clone, Debug, Default)]
+pub(super) struct HeldHeartbeats {
+    requests: Vec<v2::ForwardRequest>,
+    until: Time,
+}
+
+impl HeldHeartbeats {
+    pub(super) const fn next_deadline(&self) -> Time {
+        if self.requests.is_empty() { Time::FAR } else { self.until }
+    }
+}
 
 impl Node {
     /// The client whose request is forwarded, and the leader that gets it.
@@ -67,6 +82,7 @@ impl Node {
         self.wait(WaitsFor::Forwarded(id), requester);
 
         let caller = caller.0.as_deref().cloned();
+        let is_paced = self.paces(request.query());
         match request {
             Request::V1(request) => {
                 let forward = pb::ForwardRequest { id, request: Some(request), caller };
@@ -75,10 +91,28 @@ impl Node {
             Request::V2(request) => {
                 let forward =
                     message!(v2::ForwardRequest { id: id, request: Some(*request), caller: caller });
-                self.send_v2(leader, v2::envelope::Body::Forward(forward));
+                if is_paced {
+                    self.held_heartbeats.requests.push(forward);
+                } else {
+                    self.send_v2(leader, v2::envelope::Body::Forward(forward));
+                }
             }
         }
         Ok(())
+    }
+
+    /// Forwards the heartbeats that were held back and still wait, if their pause is over.
+    pub(super) fn forward_heartbeats(&mut self) {
+        if self.now.time < self.held_heartbeats.next_deadline() {
+            return mark::reach_if(!self.held_heartbeats.requests.is_empty(), CodePath::HeartbeatHeld);
+        }
+
+        self.held_heartbeats.until = self.now.time + self.config.timing.heartbeat / PACED_BATCHES;
+        for forward in core::mem::take(&mut self.held_heartbeats.requests) {
+            if let Some(&Forwarded { leader, .. }) = self.waiting.forwarded.get(&forward.id) {
+                self.send_v2(leader, v2::envelope::Body::Forward(forward));
+            }
+        }
     }
 
     /// Takes on a request that a follower has forwarded under this id.

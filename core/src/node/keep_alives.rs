@@ -108,7 +108,9 @@ impl Node {
             let proposed = self.propose(LogCommand::RenewKeyLeases { ids: ids.clone(), early });
             let Some(lead) = &mut self.lead else { return };
             match proposed {
-                Ok(index) => lead.early_renewals.proposed(&ids, early, index),
+                Ok(index) => {
+                    lead.early_renewals.proposed(&ids, early, index, now + self.config.timing.heartbeat);
+                }
                 Err(_) => lead.not_taken(now),
             }
         }

@@ -61,7 +61,7 @@ use crate::{
     fingerprint::Fingerprint,
     identity::{DirectoryStatus, Identity, Verdict},
     lead::LeaderState,
-    level::ADAPTIVE_TIMEOUTS_LEVEL,
+    level::{ADAPTIVE_TIMEOUTS_LEVEL, PACED_RENEWALS_LEVEL},
     raft::{Effect, Raft, RaftStart, Role, membership::Membership},
     state::State,
     trace::ClusterEvent,
@@ -95,6 +95,7 @@ pub struct Node {
     lead: Option<LeaderState>,
     leadership: Leadership,
     waiting: Waiting,
+    held_heartbeats: forwarding::HeldHeartbeats,
     repeats: repeats::Repeats,
     values: values::ValueAccounting,
     snapshots: Snapshots,
@@ -187,6 +188,7 @@ impl Node {
             lead: None,
             leadership: Leadership::new(config.level),
             waiting: Waiting::new(seed),
+            held_heartbeats: forwarding::HeldHeartbeats::default(),
             repeats,
             values: values::ValueAccounting::default(),
             snapshots: Snapshots::default(),
@@ -372,6 +374,7 @@ impl Node {
 
         self.serve_confirmed();
         self.ask_for_index();
+        self.forward_heartbeats();
         self.lead_due();
         self.raft.start_read_round();
         self.drain_raft();
@@ -383,6 +386,11 @@ impl Node {
             self.outputs.push_back(Output::Write(write));
         }
         self.drain_raft();
+
+        // Tapes of lower levels must replay as they were recorded.
+        if self.config.level >= PACED_RENEWALS_LEVEL {
+            self.waiting.drop_answered_deadlines();
+        }
     }
 
     /// Carries out the effects that Raft has queued.
@@ -453,6 +461,7 @@ impl Node {
             (apply, Reason::Apply),
             (self.lead.as_ref().map_or(Time::FAR, |lead| lead.next_deadline(&self.state)), Reason::Lead),
             (self.waiting.next_deadline(), Reason::Request),
+            (self.held_heartbeats.next_deadline(), Reason::Request),
             (self.peers.hello_at(), Reason::Hello),
             (self.leadership.next_deadline(), Reason::Heartbeat),
         ]

@@ -17,6 +17,7 @@ use crate::{
     command::{LogCommand, LogProposal, RequestId},
     contract::Entry,
     lead::LeaderState,
+    level::PACED_RENEWALS_LEVEL,
     limits,
     mark::{self, CodePath},
     point::FaultPoint,
@@ -225,6 +226,12 @@ impl Node {
         if changes { self.raft.propose_change(data) } else { self.raft.propose(data) }
     }
 
+    /// Whether a request may wait briefly for others of its kind. The heartbeats of participants are as frequent as those
+    /// of executors, but readers wait for their ticks.
+    pub(super) const fn paces(&self, query: Query<'_>) -> bool {
+        matches!(query, Query::Heartbeat(..)) && self.config.level >= PACED_RENEWALS_LEVEL
+    }
+
     /// Queues a question until a majority has confirmed that this node still leads.
     pub(super) fn read_for(
         &mut self,
@@ -233,7 +240,10 @@ impl Node {
         question: Question,
     ) -> Result<(), Refused> {
         let token = self.waiting.token();
-        self.raft.read(token).map_err(|error| self.not_taken(error))?;
+        let is_paced = question.query().is_some_and(|query| self.paces(query));
+        let started = if is_paced { self.raft.read_paced(token) } else { self.raft.read(token) };
+        started.map_err(|error| self.not_taken(error))?;
+
         self.waiting.reads.insert(token, Read { requester, caller, question, heard: self.now.time });
         self.wait(WaitsFor::Read(token), requester);
         Ok(())

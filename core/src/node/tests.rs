@@ -227,8 +227,17 @@ impl Cluster {
         self.next_key += 1;
         let key = RequestKey(self.next_key);
         let request = Box::new(pb::ClientRequest { body: Some(request) });
+        let asked = wire::Request::V1((*request).clone());
         self.nodes.get_mut(&node).unwrap().step(self.now, Input::Request { key, request });
+        self.reply(key, &asked)
+    }
+
+    /// The reply to a request that was just sent. A heartbeat may first wait for others, at a follower and at the leader.
+    fn reply(&mut self, key: RequestKey, request: &wire::Request) -> Option<Reply> {
         self.settle();
+        if matches!(request.query(), crate::query::Query::Heartbeat(..)) && !self.replies.contains_key(&key) {
+            self.run(2 * Timing::default().heartbeat / crate::limits::PACED_BATCHES);
+        }
         self.replies.remove(&key)?.body
     }
 

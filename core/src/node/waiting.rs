@@ -210,6 +210,27 @@ impl Waiting {
         }
     }
 
+    /// Drops the earliest deadlines if their requests are answered. Each would otherwise wake the node for nothing.
+    pub(super) fn drop_answered_deadlines(&mut self) {
+        while self.deadlines.front().is_some_and(|(_, waits_for)| !self.contains(*waits_for)) {
+            self.deadlines.pop_front();
+        }
+    }
+
+    fn contains(&self, waits_for: WaitsFor) -> bool {
+        match waits_for {
+            WaitsFor::Proposal(index) => {
+                self.proposals.contains_key(&index) || self.changes.contains_key(&index)
+            }
+            WaitsFor::Read(token) => {
+                self.reads.contains_key(&token) || self.confirmed.keys().any(|(_, it)| *it == token)
+            }
+            WaitsFor::Forwarded(id) => self.forwarded.contains_key(&id),
+            WaitsFor::Transfer(id) => self.transfers.contains_key(&id),
+            WaitsFor::Cold(token) => self.cold.contains_key(&token),
+        }
+    }
+
     pub(super) fn next_deadline(&self) -> Time {
         self.deadlines.front().map_or(Time::FAR, |(deadline, _)| *deadline)
     }

@@ -21,6 +21,8 @@ const ELECTIONS: u64 = 3;
 pub(super) struct SlowHardware {
     /// The longest time for one election, until its first entry is committed, in nanoseconds.
     election: u64,
+    /// The longest time until a heartbeat is acknowledged, in nanoseconds.
+    heartbeat_latency: u64,
     leader: Option<(usize, Term)>,
     /// When the last leader was lost; `None` before there was one.
     lost_at: Option<u64>,
@@ -70,6 +72,8 @@ impl SlowHardware {
 
         (is_undisturbed && has_defaults && sync_ms <= SYNC_MS && link_ms <= LINK_MS).then_some(Self {
             election,
+            // A follower forwards it; the leader waits for the round in flight, and then for the heartbeat's own.
+            heartbeat_latency: 3 * round_trip_ms * MILLISECOND,
             leader: None,
             lost_at: None,
             excused_until: 0,
@@ -119,9 +123,11 @@ impl World {
                 format!("no leader has served for {} ms", waited / MILLISECOND)
             });
 
-            // The last heartbeat was sent up to a period earlier, and the next one needs as long.
+            // The last acknowledged heartbeat was sent up to a period and its latency earlier. The next one needs a period.
             let executors = &self.plan.executors;
-            if waited > (executors.lease_ms[0] - 2 * executors.heartbeat_ms) * MILLISECOND {
+            if waited + promise.heartbeat_latency
+                > (executors.lease_ms[0] - 2 * executors.heartbeat_ms) * MILLISECOND
+            {
                 promise.excused_until = self.time + executors.lease_ms[0] * MILLISECOND;
             }
         }

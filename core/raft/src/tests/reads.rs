@@ -54,3 +54,33 @@ fn reads_of_one_step_and_those_that_wait_share_a_round() {
     let sent = bench.hear(2, 2, answer(2));
     assert_eq!((rounds(sent), confirmed(&mut bench)), (0, 100));
 }
+
+#[test]
+fn paced_reads_pause_between_their_rounds_unless_another_read_joins_them() {
+    let pause = Timing::default().heartbeat / limits::PACED_BATCHES;
+    let answer =
+        |position| Message::HeartbeatReply { position, verified: Index(1), state: None, lease: None };
+    let starts_round = |bench: &mut Bench| {
+        bench.settle();
+        std::mem::take(&mut bench.sent).iter().any(|(_, it)| matches!(it, Message::Heartbeat { .. }))
+    };
+    let mut bench = leader();
+    bench.deadline();
+    let start = bench.now;
+
+    bench.raft.read_paced(1).unwrap();
+    assert!(starts_round(&mut bench), "the first read after a quiet period does not wait");
+    bench.hear(2, 2, answer(1));
+
+    bench.raft.read_paced(2).unwrap();
+    bench.raft.read_paced(3).unwrap();
+    assert!(!starts_round(&mut bench));
+    assert_eq!((bench.deadline().len(), bench.now), (2, start + pause));
+    bench.hear(2, 2, answer(2));
+
+    bench.raft.read_paced(4).unwrap();
+    bench.raft.read(5).unwrap();
+    assert!(starts_round(&mut bench));
+    bench.hear(2, 2, answer(3));
+    assert_eq!(bench.effects.iter().filter(|it| matches!(it, Effect::ReadConfirmed { .. })).count(), 5);
+}

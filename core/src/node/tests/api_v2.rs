@@ -49,14 +49,11 @@ impl Client {
         let cluster = &mut self.cluster;
         cluster.next_key += 1;
         let key = RequestKey(cluster.next_key);
-        let input = NodeInput::Request(key, None, Box::new(request.into()));
+        let request = Box::new(request.into());
+        let input = NodeInput::Request(key, None, Box::clone(&request));
 
         cluster.nodes.get_mut(&node).unwrap().step_full(cluster.now, input);
-        cluster.settle();
-        (
-            cluster.replies.remove(&key).and_then(|reply| reply.body),
-            cluster.tails.remove(&key).unwrap_or_default(),
-        )
+        (cluster.reply(key, &wire::Request::V2(request)), cluster.tails.remove(&key).unwrap_or_default())
     }
 
     fn apply(&mut self, node: NodeId, definition: v2::JobDefinition) -> Option<Reply> {
@@ -334,6 +331,25 @@ fn an_executor_names_its_level_once_and_then_gets_jobs_with_their_tails() {
 
     let (reply, told) = client.released(follower, heartbeat().released.unwrap());
     assert!(desired(reply)[0].specification.is_none() && told.is_empty());
+}
+
+#[test]
+fn a_follower_forwards_frequent_heartbeats_together_unless_their_clients_have_left() {
+    let mut client = Client::of(Cluster::new(3));
+    client.add_executor();
+    let follower = client.cluster.follower();
+    assert_eq!(desired(client.added(follower, heartbeat()).0), []);
+
+    let cluster = &mut client.cluster;
+    let node = cluster.nodes.get_mut(&follower).unwrap();
+    for key in [101, 102, 103].map(RequestKey) {
+        node.step_full(cluster.now, NodeInput::Request(key, None, Box::new(heartbeat().into())));
+        assert!(node.poll_full().is_none());
+    }
+    node.step(cluster.now, Input::RequestGone { key: RequestKey(102) });
+
+    cluster.run(2 * Timing::default().heartbeat / crate::limits::PACED_BATCHES);
+    assert_eq!(Vec::from_iter(cluster.replies.keys().map(|key| key.0)), [101, 103]);
 }
 
 #[test]

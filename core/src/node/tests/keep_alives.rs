@@ -153,3 +153,29 @@ fn a_downgrade_keeps_acknowledged_renewals() {
     assert_eq!((state.feature_level(), state.has_early_renewals()), (V2_LEVEL, false));
     assert_eq!(cluster.remaining(1), 99);
 }
+
+#[test]
+fn early_renewals_share_one_entry_in_each_heartbeat_interval() {
+    let mut cluster = Cluster::with_lease(3);
+    let leader = cluster.leader();
+    let before = cluster.nodes[&leader].raft().last_index().0;
+
+    for _ in 0..100 {
+        assert_eq!(cluster.keep_alive(), Some(3));
+        cluster.run(Timing::default().heartbeat / 10);
+    }
+    let entries = cluster.nodes[&leader].raft().last_index().0 - before;
+    assert!((10..=11).contains(&entries), "{entries} entries");
+}
+
+#[test]
+fn continuous_renewals_do_not_keep_another_lease_from_expiring() {
+    let mut cluster = Cluster::with_lease(3);
+    cluster.ttl(LeaseGrantRequest { id: 2, ttl: 2 });
+
+    for _ in 0..310 {
+        assert_eq!(cluster.keep_alive(), Some(3));
+        cluster.run(Duration::from_millis(7));
+    }
+    assert_eq!(cluster.remaining(2), -1);
+}

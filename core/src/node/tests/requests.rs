@@ -15,6 +15,7 @@ fn nothing_is_kept_of_requests_that_were_answered() {
     }
     for node in cluster.nodes.values() {
         assert!(node.waiting.is_empty(), "{:?}", node.waiting);
+        assert_eq!(node.waiting.next_deadline(), Time::FAR, "no answered request wakes the node");
     }
 }
 

@@ -257,7 +257,8 @@ pub(crate) async fn run_executor(
     let (tls, credentials) = settings.tls.as_ref().map(TlsSettings::of_executor).transpose()?.unzip();
     let credentials = credentials.unwrap_or_default();
     let client =
-        Client::with_credentials(&settings.endpoints, ClientOptions::default(), credentials.clone())?;
+        Client::with_credentials(&settings.endpoints, ClientOptions::default(), credentials.clone())?
+            .staying_with_any_master();
 
     known_masters::recall(&client, &settings.data_dir);
     let all_masters =

@@ -68,8 +68,9 @@ pub const SPACE_PERIOD: Duration = Duration::from_secs(1);
 /// How many checks in a row must find enough space before the master clears its alarm.
 pub const ROOM_AGAIN: u32 = 10;
 
-/// Messages of one lane that wait for a peer. When there are more, the oldest are dropped.
-pub const OUTBOX_MESSAGES: usize = 1024;
+/// Messages of one lane that wait for a peer. When there are more, the oldest are dropped. One quorum round
+/// may answer all the heartbeats that a follower has forwarded.
+pub const OUTBOX_MESSAGES: usize = 16 * 1024;
 /// Messages of one lane that wait for a peer, in bytes. When there are more, the oldest are dropped.
 pub const OUTBOX_BYTES: usize = INFLIGHT_BYTES + PEER_MESSAGE_BYTES;
 /// Envelopes in one batch to a peer.
@@ -163,6 +164,9 @@ pub(crate) const EXECUTOR_CONNECTS: (u32, Duration) = (64, Duration::from_millis
 /// Maximum number of connections to one port. A low open-file limit (`ulimit -n`) reduces this number: a
 /// master reserves 512 file descriptors for itself, and each of its two ports gets half of the rest.
 pub const CONNECTIONS: usize = 16 * 1024;
+/// Connections that may wait until a port accepts them. Linux reduces this number to `net.core.somaxconn`.
+#[cfg(not(madsim))]
+pub(crate) const ACCEPT_BACKLOG: i32 = 16 * 1024;
 /// The least number of connections to one port, however few open files the system allows.
 pub const CONNECTIONS_MIN: usize = 16;
 /// Open files and connections that a master needs for itself: log, snapshots, peers, and [`CHANNELS`].

@@ -43,7 +43,12 @@ impl Listener {
             return Ok(Self { socket: Bound::Unix(unix::SocketFile::bind(path).await?), tls: None });
         }
 
-        Ok(Self { socket: Bound::Tcp(TcpListener::bind(address).await?), tls: None })
+        let socket = TcpListener::bind(address).await?;
+        // tokio's backlog is 128. When a master fails, its clients all arrive at once, and one that is dropped tries again
+        // only after a second.
+        #[cfg(not(madsim))]
+        rustix::net::listen(&socket, crate::shared::limits::ACCEPT_BACKLOG)?;
+        Ok(Self { socket: Bound::Tcp(socket), tls: None })
     }
 
     /// Its connections begin with TLS, if this is given.

@@ -98,6 +98,17 @@ impl Client {
         Ok(Self { inner, on_outage: None })
     }
 
+    /// Makes this client and its clones keep whichever master answers, instead of moving to the leader.
+    ///
+    /// Each request then takes one more hop. In return, many clients share their connections among all masters, and
+    /// a change of the leader does not make all of them connect again. Executors use this. While
+    /// [`follow_members`](Self::follow_members) runs, a client that had to move returns to its first master.
+    #[must_use]
+    pub fn staying_with_any_master(self) -> Self {
+        lock(&self.inner.endpoints).stay();
+        self
+    }
+
     /// The endpoints as they were given.
     #[must_use]
     pub fn endpoints(&self) -> Vec<String> {
@@ -116,6 +127,7 @@ impl Client {
                 Err(_) => CLIENT_CONNECT,
             };
             rt::sleep(pause).await;
+            self.inner.return_home().await;
         }
     }
 
@@ -175,11 +187,38 @@ impl Client {
 }
 
 impl Inner {
+    /// Whether another master may serve a refused request. An overloaded follower must not cost an executor its lease.
+    fn may_be_served_elsewhere(&self, code: pb::RefusalCode) -> bool {
+        code == pb::RefusalCode::Unavailable
+            || (code == pb::RefusalCode::Exhausted && lock(&self.endpoints).stays())
+    }
+
+    /// Takes a client that stays back to its first master, once that is in contact with a leader again. Otherwise a rolling
+    /// restart would leave most such clients at one master.
+    async fn return_home(&self) {
+        let Some(home) = lock(&self.endpoints).left_home() else { return };
+        let probe = Ask::ListMembers(pb::ListMembersRequest { stale: false });
+        let answer = timeout(self.options.request_timeout, self.send(&home, probe.into())).await;
+
+        if let Some(Ok(Answer { reply: pb::ClientReply { body: Some(Reply::ListMembers(_)), .. }, .. })) =
+            answer
+        {
+            let left = lock(&self.endpoints).return_home();
+            if left != home {
+                self.forget_endpoint(&left);
+            }
+        }
+    }
+
     /// Asks one master. If that cannot answer, the next request goes to another one.
     pub(super) async fn try_once(&self, question: Question, limit: Duration) -> Result<Answer, Failure> {
         let endpoint = self.pick();
+        let began = Instant::now();
         let Some(answered) = timeout(limit, self.send(&endpoint, question)).await else {
-            self.forget_endpoint(&endpoint);
+            // A master that answers late is overloaded, and a new handshake would only add to its load.
+            if !self.call_streams.has_answered_since(&endpoint, began) {
+                self.forget_endpoint(&endpoint);
+            }
             self.move_on(&endpoint, 0).await;
             return Err(Failure::NoAnswer);
         };
@@ -187,9 +226,13 @@ impl Inner {
         match answered {
             Ok(answer) => {
                 if let Some(Reply::Refusal(refused)) = &answer.reply.body
-                    && refused.code() == pb::RefusalCode::Unavailable
+                    && self.may_be_served_elsewhere(refused.code())
                 {
-                    self.move_on(&endpoint, refused.leader).await;
+                    if lock(&self.endpoints).leaves_after_refusal(&endpoint) {
+                        self.move_on(&endpoint, refused.leader).await;
+                    }
+                } else {
+                    lock(&self.endpoints).served();
                 }
                 Ok(answer)
             }

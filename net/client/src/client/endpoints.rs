@@ -18,13 +18,20 @@ pub(crate) struct Endpoints {
     spare: VecDeque<String>,
     /// The leader that was last named, and how often it has failed.
     named: Option<(String, u32)>,
+    /// The random number that has chosen the first endpoint.
+    start: usize,
+    /// Whether any master that answers is as good as the leader.
+    stays: bool,
+    /// The master that has refused the last request, if the client has stayed with it nevertheless.
+    excused: Option<String>,
 }
 
 impl Endpoints {
     /// Takes `host:port`, with or without `http://`. `start` chooses the endpoint that is asked first.
     pub(crate) fn new(endpoints: &[String], start: u64) -> Result<Self, ClientError> {
         let list = endpoints.iter().map(|endpoint| parse(endpoint)).collect::<Result<Vec<_>, _>>()?;
-        let Some(current) = usize::try_from(start).unwrap_or_default().checked_rem(list.len()) else {
+        let start = usize::try_from(start).unwrap_or_default();
+        let Some(current) = start.checked_rem(list.len()) else {
             let why = "is missing: name at least one host:port".to_owned();
             return Err(ClientError::BadEndpoint { endpoint: String::new(), why });
         };
@@ -36,7 +43,46 @@ impl Endpoints {
             members: BTreeMap::new(),
             spare: VecDeque::new(),
             named: None,
+            start,
+            stays: false,
+            excused: None,
         })
+    }
+
+    /// From now on, keeps a master for as long as it answers, even if it does not lead.
+    pub(crate) const fn stay(&mut self) {
+        self.stays = true;
+    }
+
+    pub(crate) const fn stays(&self) -> bool {
+        self.stays
+    }
+
+    /// The first endpoint of a client that stays, if it has had to leave that one.
+    pub(crate) fn left_home(&self) -> Option<String> {
+        let home = &self.list[self.start % self.list.len()];
+        (self.stays && *home != self.pick()).then(|| home.clone())
+    }
+
+    /// Goes back to the first endpoint. Returns the one that was in use.
+    pub(crate) fn return_home(&mut self) -> String {
+        let left = self.pick();
+        self.current = self.start % self.list.len();
+        self.preferred = None;
+        left
+    }
+
+    /// Notes that a master has served a request.
+    pub(crate) fn served(&mut self) {
+        self.excused = None;
+    }
+
+    /// Notes that a master is unavailable, and returns whether to leave it. A client that stays excuses one refusal,
+    /// because an election makes all masters refuse for a moment.
+    pub(crate) fn leaves_after_refusal(&mut self, endpoint: &str) -> bool {
+        let is_first = self.excused.take().is_none_or(|excused| excused != endpoint);
+        self.excused = (self.stays && is_first).then(|| endpoint.to_owned());
+        self.excused.is_none()
     }
 
     /// The endpoint to ask now.
@@ -89,7 +135,10 @@ impl Endpoints {
     }
 
     fn advance(&mut self) {
-        self.current = (self.current + 1) % self.list.len();
+        // Half of the clients that stay go backwards, so that those of a failed master do not all move to the same one.
+        let count = self.list.len();
+        let step = if self.stays && self.start / count % 2 == 1 { count - 1 } else { 1 };
+        self.current = (self.current + step) % count;
 
         // One spare member in each round, no more: behind a load balancer, the members' own addresses may lead nowhere.
         if self.current == 0 && !self.spare.is_empty() && self.preferred.is_none() {
@@ -118,7 +167,7 @@ impl Endpoints {
 
     /// Prefers the leader's address that a node named, but only if it is one of the endpoints that were given.
     pub(crate) fn leads(&mut self, address: &str) {
-        if self.list.iter().any(|listed| listed == address) {
+        if !self.stays && self.list.iter().any(|listed| listed == address) {
             self.preferred = Some(address.to_owned());
         }
     }
@@ -201,6 +250,46 @@ mod tests {
         assert!(!endpoints.hint(4));
         endpoints.failed("c:3");
         assert_eq!(endpoints.pick(), "a:1");
+    }
+
+    #[test]
+    fn only_a_client_that_stays_ignores_the_leader() {
+        for (stays, expected) in [(false, "c:3"), (true, "a:1")] {
+            let mut endpoints = Endpoints { stays, ..three() };
+            endpoints.leads("c:3");
+            assert_eq!(endpoints.pick(), expected);
+        }
+    }
+
+    #[test]
+    fn a_client_that_stays_leaves_a_master_only_after_two_refusals_in_a_row() {
+        assert!(three().leaves_after_refusal("a:1"));
+
+        let mut endpoints = Endpoints { stays: true, ..three() };
+        assert!(!endpoints.leaves_after_refusal("a:1"));
+        endpoints.served();
+        let leaves = ["a:1", "b:2", "b:2", "b:2"].map(|it| endpoints.leaves_after_refusal(it));
+        assert_eq!(leaves, [false, false, true, false]);
+    }
+
+    #[test]
+    fn clients_that_stay_remain_evenly_spread_through_a_failure_and_after_it() {
+        let given = ["a:1", "b:1", "c:1"].map(str::to_owned);
+        let spread = |clients: &[Endpoints]| {
+            given.each_ref().map(|master| clients.iter().filter(|it| it.pick() == *master).count())
+        };
+
+        for (failed, expected) in given.iter().zip([[0, 6, 6], [6, 0, 6], [6, 6, 0]]) {
+            let client = |start| Endpoints { stays: true, ..Endpoints::new(&given, start).unwrap() };
+            let mut clients = Vec::from_iter((0..12).map(client));
+            clients.iter_mut().for_each(|it| it.failed(failed));
+            assert_eq!(spread(&clients), expected);
+
+            for client in clients.iter_mut().filter(|it| it.left_home().is_some()) {
+                assert_ne!(client.return_home(), *failed);
+            }
+            assert_eq!(spread(&clients), [4, 4, 4]);
+        }
     }
 
     #[test]

@@ -104,6 +104,11 @@ impl RequestStreams {
         })
     }
 
+    /// Whether an answer from this master has arrived since then, if only a late one.
+    pub(super) fn has_answered_since(&self, endpoint: &str, since: Instant) -> bool {
+        lock(&self.open).get(endpoint).is_some_and(|open| lock(&open.stream.state).answered_at > Some(since))
+    }
+
     /// The stream to a master, opened if there is none. Fails if the address is not valid.
     pub(super) fn get(
         &self,
@@ -136,7 +141,7 @@ impl RequestStreams {
     pub(super) fn forget(&self, endpoint: &str) {
         if let Some(open) = lock(&self.open).remove(endpoint) {
             lock(&open.stream.state).retired = true;
-            open.stream.idle.notify_one();
+            open.stream.changed.notify_one();
         }
     }
 }
@@ -147,8 +152,8 @@ pub(super) struct RequestStream {
     state: Mutex<StreamState>,
     /// Notified when there is something to send, or the stream has ended.
     filled: Notify,
-    /// Notified when nobody waits any more on a stream that is out of use.
-    idle: Notify,
+    /// Notified when nobody waits any more on a stream that is out of use, and when the watch for silence must begin.
+    changed: Notify,
 }
 
 #[derive(Debug, Default)]
@@ -162,6 +167,10 @@ struct StreamState {
     retired: bool,
     /// Whether to send a batch even if it is empty: the master answers it, which shows that it is alive.
     asks: bool,
+    /// Whether the stream's task checks regularly for silence. It does not while no caller cares.
+    is_watched: bool,
+    /// When the last batch of answers arrived.
+    answered_at: Option<Instant>,
     /// Why the stream has ended.
     ended: Option<Status>,
     /// When its master was last found to lack `quorate.v2.Calls`.
@@ -188,7 +197,7 @@ impl Drop for PendingRequest<'_> {
             let mut state = lock(&self.stream.state);
             state.open.remove(&self.number);
             if state.retired && state.open.is_empty() {
-                self.stream.idle.notify_one();
+                self.stream.changed.notify_one();
             }
         }
     }
@@ -215,6 +224,9 @@ impl RequestStream {
             let mut state = lock(&self.state);
             if let Some(status) = &state.ended {
                 return Err(Failure::NotSent(status.clone()));
+            }
+            if !is_patient && !std::mem::replace(&mut state.is_watched, true) {
+                self.changed.notify_one();
             }
             state.ask(request, Caller { reply, is_patient })
         };
@@ -249,6 +261,7 @@ impl RequestStream {
             tails.into_iter().filter_map(|it| Some((it.number, Box::new(it.tail?)))).collect();
 
         let mut state = lock(&self.state);
+        state.answered_at = Some(Instant::now());
         for answer in replies {
             let reply =
                 Answer { reply: answer.reply.unwrap_or_default(), tail: tails.remove(&answer.number) };
@@ -284,9 +297,11 @@ impl RequestStream {
         }
     }
 
-    /// Whether a caller waits who wants to know if the master is silent.
-    fn waits(&self) -> bool {
-        lock(&self.state).open.values().any(|caller| !caller.is_patient)
+    /// Whether a caller waits who wants to know if the master is silent. If not, the watch ends until the next such caller.
+    fn keeps_watch(&self) -> bool {
+        let mut state = lock(&self.state);
+        state.is_watched = state.open.values().any(|caller| !caller.is_patient);
+        state.is_watched
     }
 
     /// Sends a batch even if it is empty, to learn whether the master is alive.
@@ -404,6 +419,7 @@ fn without_tails(pb::ReplyBatch { replies, leader }: pb::ReplyBatch) -> v2::Repl
 /// Hands answers to their callers, and watches for silence. Returns why the stream ends.
 async fn listen(stream: &RequestStream, mut answers: Replies, client: &Weak<Inner>) -> Status {
     let mut silence = Silence::default();
+    let mut is_watching = true;
     // Checks periodically, which costs less than resetting a timer with each answer.
     let look = rt::sleep(STREAM_SILENCE / 2);
     futures::pin_mut!(look);
@@ -416,10 +432,17 @@ async fn listen(stream: &RequestStream, mut answers: Replies, client: &Weak<Inne
         let batch = select! {
             biased;
             batch = answers.try_next() => batch,
-            () = stream.idle.notified() => continue,
-            () = look.as_mut() => {
+            () = stream.changed.notified() => {
+                // The time in which nobody has waited does not count as silence.
+                if !std::mem::replace(&mut is_watching, true) {
+                    silence = Silence::default();
+                }
+                continue;
+            }
+            () = look.as_mut(), if is_watching => {
                 look.as_mut().reset(Instant::now() + STREAM_SILENCE / 2);
-                match silence.look(stream.waits(), Instant::now()) {
+                is_watching = stream.keeps_watch();
+                match silence.look(is_watching, Instant::now()) {
                     Silent::No => {}
                     Silent::Ask => stream.probe(),
                     Silent::GiveUp => return Status::unavailable("the master is silent"),
@@ -540,10 +563,10 @@ mod tests {
     fn silence_is_not_watched_for_a_patient_caller() {
         let stream = RequestStream::default();
         let mut patient = Box::pin(stream.send(Outgoing::V2(Bytes::new()), true));
-        assert!(patient.as_mut().now_or_never().is_none() && !stream.waits());
+        assert!(patient.as_mut().now_or_never().is_none() && !stream.keeps_watch());
 
         let mut other = Box::pin(stream.send(put(1), false));
-        assert!(other.as_mut().now_or_never().is_none() && stream.waits());
+        assert!(other.as_mut().now_or_never().is_none() && stream.keeps_watch());
     }
 
     #[test]
@@ -653,6 +676,6 @@ mod tests {
         lock(&stream.state).retired = true;
         assert!(!stream.is_done());
         drop(waits);
-        assert!(stream.is_done() && stream.idle.notified().now_or_never().is_some());
+        assert!(stream.is_done() && stream.changed.notified().now_or_never().is_some());
     }
 }

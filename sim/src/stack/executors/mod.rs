@@ -243,7 +243,8 @@ impl Simulation {
         let seed = draw(world.plan.seed, Purpose::AgentSeed, &[place as u64, run]);
         let options = ClientOptions { seed: Some(seed), ..Default::default() };
         let credentials = Credentials { tls: None, login: usual_login(&world.plan) };
-        let client = Client::with_credentials(&world.endpoints(), options, credentials);
+        let client = Client::with_credentials(&world.endpoints(), options, credentials)
+            .map(Client::staying_with_any_master);
 
         let parts = ExecutorParts {
             config: config(place, &world.executors[place], &world.plan.executors),

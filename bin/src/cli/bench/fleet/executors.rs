@@ -23,8 +23,8 @@ use std::{
 };
 
 pub(super) const ZONES: usize = 3;
-/// An executor has a port, and may have a connection to each master.
-const FILES_PER_EXECUTOR: u64 = 4;
+/// An executor has a port, a connection to its master, and another one if it has left a master that still runs.
+const FILES_PER_EXECUTOR: u64 = 3;
 /// For the masters' calls to executors, and for the benchmark itself.
 const SPARE_FILES: u64 = 1_024;
 
@@ -78,7 +78,8 @@ impl Executors {
         };
 
         let options = ClientOptions::default();
-        let client = Client::with_credentials(&self.endpoints, options, self.credentials.clone())?;
+        let client = Client::with_credentials(&self.endpoints, options, self.credentials.clone())?
+            .staying_with_any_master();
         let link = CountingLink { client: client.clone(), counts: Arc::clone(&self.counts) };
         let failure = Arc::clone(&self.failure);
         self.zones[zone].spawn(async move {

@@ -299,5 +299,5 @@ fn a_change_of_what_seeds_mean_comes_with_a_new_number() {
         core::hash::Hasher::write(&mut hasher, &plan);
     }
     let made = (GENERATOR, core::hash::Hasher::finish(&hasher));
-    assert_eq!(made, (50, 0x3f9e_b6a4_878f_fc33), "{made:x?}");
+    assert_eq!(made, (51, 0x0be3_b339_f740_bb66), "{made:x?}");
 }

@@ -215,6 +215,10 @@ pub(crate) fn stateful_jobs(draft: &mut Draft) {
     }
     steps(draft, &draft.subset(&[Control, Operate, Cancel, Delete, Delete, Policy], 40), 2 * gap_ms);
 
+    // A volume can be deleted only when its task has stopped.
+    if draft.percent(50) {
+        steps(draft, &[Cancel], 1_500);
+    }
     for at_ms in draft.paced(draft.pick(&[300, 2_000])) {
         draft.act(at_ms, 0, ActionKind::EditJob { client, edit: Edit::DeleteVolume, luck: draft.luck() });
     }

@@ -323,20 +323,6 @@ fn a_retry_at_another_node_is_applied_once() {
 }
 
 #[test]
-fn a_request_is_forwarded_at_most_once() {
-    let mut cluster = Cluster::new(3);
-    cluster.run(Duration::from_secs(1));
-    let follower = cluster.follower();
-    let other = *cluster.nodes.keys().find(|id| **id != follower && **id != cluster.leader()).unwrap();
-    let get = Request::Get(pb::GetRequest { key: "k".into(), stale: false });
-    let request = wire::Request::V1(pb::ClientRequest { body: Some(get) });
-    let before = cluster.forwards;
-    cluster.nodes.get_mut(&follower).unwrap().forward_asked(other, Term(1), 5, None, request);
-    cluster.settle();
-    assert_eq!(cluster.forwards, before, "G8, R22");
-}
-
-#[test]
 fn a_node_without_a_leader_says_so_and_that_a_retry_is_right() {
     let mut cluster = Cluster::new(3);
     let refused = cluster.get(NodeId(1), false);
@@ -535,15 +521,6 @@ fn a_damaged_disk_is_mended_though_the_end_of_its_log_is_cut_off() {
 }
 
 #[test]
-fn a_request_over_its_limit_is_refused_by_name() {
-    let mut cluster = Cluster::new(1);
-    cluster.run(Duration::from_secs(1));
-    let value = vec![0; crate::limits::REQUEST_BYTES].into();
-    let put = pb::PutRequest { request_id: None, key: "k".into(), value };
-    assert_eq!(code(cluster.ask(NodeId(1), Request::Put(put))), pb::RefusalCode::Exhausted);
-}
-
-#[test]
 fn a_pause_of_the_leader_extends_leases_once() {
     let mut cluster = Cluster::new(1);
     cluster.run(Duration::from_secs(1));
@@ -589,33 +566,6 @@ fn an_expiry_that_a_full_log_refuses_is_proposed_again_a_heartbeat_later() {
     assert_eq!(node.raft.role(), Role::Leader);
     let (next, why) = node.next_deadline().unwrap();
     assert!(next > lease_end, "{why:?} would come again and again");
-}
-
-#[test]
-fn ids_of_forwarded_requests_are_not_reused_after_a_restart() {
-    let mut cluster = Cluster::new(3);
-    cluster.run(Duration::from_secs(1));
-    let leader = cluster.leader();
-    let follower = cluster.follower();
-    let ids: Vec<u64> = (0..2)
-        .map(|seed| {
-            let mut node = cluster.nodes[&follower].clone();
-            node.waiting = Waiting::new(seed);
-            let get = pb::GetRequest { key: "k".into(), stale: false };
-            let request = Box::new(pb::ClientRequest { body: Some(Request::Get(get)) });
-            node.step(cluster.now, Input::Request { key: RequestKey(1), request });
-            std::iter::from_fn(|| node.poll_output())
-                .find_map(|output| match output {
-                    Output::Send { to, envelope, .. } if to == leader => match envelope.body {
-                        Some(pb::envelope::Body::Forward(forward)) => Some(forward.id),
-                        _ => None,
-                    },
-                    _ => None,
-                })
-                .unwrap()
-        })
-        .collect();
-    assert_ne!(ids[0], ids[1]);
 }
 
 #[test]

@@ -92,6 +92,12 @@ impl Jobs {
         is_deleted: bool,
     ) {
         let Some(data) = task_of(volume).map(|task| (task, machine, volume.name.clone())) else { return };
+
+        // Most deletions happen between two periodic checks, and would otherwise never be judged.
+        if judge.calm.of_masters() <= judge.now {
+            self.check_volume_deadlines(judge, fleet);
+        }
+
         // A clone that registers after the request takes over the identity that the request has named.
         let is_inherited = fleet.is_clone(machine)
             && self.listing(fleet, &data).is_some_and(|listed| listed.state == VolumeState::Deleting);

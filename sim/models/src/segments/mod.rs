@@ -38,6 +38,8 @@ pub(crate) struct Segments {
     loads: Loads,
     /// When the masters have last assigned segments.
     placed_at: Time,
+    /// Since when a drained node has had a replica that is meant to stay.
+    undrained_since: Option<Time>,
 }
 
 /// The catalog as the API shows it.
@@ -81,6 +83,7 @@ fn set<K: Ord, V>(map: &mut BTreeMap<K, V>, key: K, value: Option<V>) {
 
 impl Segments {
     pub(crate) fn committed(&mut self, judge: &mut Judge<'_>, commit: &Commit<'_>) {
+        self.check_drains(judge);
         self.sealing.take_request(commit.request);
         let catalog = &mut self.catalog;
         catalog.has_reconciler = commit.level >= RECONCILER_LEVEL;
@@ -139,10 +142,26 @@ impl Segments {
                 _ => {}
             }
         }
+
+        if !commit.catalog.is_empty() {
+            self.undrained_since = catalog.undrained().map(|_| self.undrained_since.unwrap_or(judge.now));
+        }
+    }
+
+    /// A drain needs neither memory nor a node's help to give a replica up, so masters that assign nothing have done that.
+    fn check_drains(&self, judge: &mut Judge<'_>) {
+        let Some(since) = self.undrained_since.filter(|_| self.catalog.has_reconciler) else { return };
+        let idle = judge.now.since(since.max(self.placed_at).max(judge.calm.of_masters()));
+
+        judge.check(Promise::ReplicaPlaced, idle <= 2 * judge.commit_time(), || {
+            let (segment, node) = self.catalog.undrained().unwrap_or_default();
+            format!("segment {segment} stays on the drained query node {node}, and the masters are idle for {idle:?}")
+        });
     }
 
     pub(crate) fn check_deadlines(&mut self, judge: &mut Judge<'_>) {
         self.leases.check_deadlines(judge);
+        self.check_drains(judge);
 
         let catalog = &self.catalog;
         let channels = (!catalog.writers.is_empty()).then(|| catalog.misassigned_channel());

@@ -278,6 +278,15 @@ impl Catalog {
         })
     }
 
+    /// A segment, and a drained node on which one of its replicas is meant to stay.
+    pub(super) fn undrained(&self) -> Option<(u64, u64)> {
+        let is_drained = |node| self.live_node(node).is_some_and(|it| it.draining);
+        self.replicas.values().find_map(|place| {
+            let replica = place.copies.iter().find(|it| stays(it) && is_drained(it.node))?;
+            Some((place.segment, replica.node))
+        })
+    }
+
     pub(super) fn misplaced_segment(&self) -> Option<String> {
         self.segments.keys().find_map(|id| {
             let load = self.load_of(*id).filter(|load| load.replicas > 0)?;

@@ -5,13 +5,16 @@ The part `tasks` does the same beside Nomad.
 """
 
 import argparse
+import itertools
 import json
 import pathlib
+import signal
 import statistics
 import sysconfig
 import tempfile
 import time
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor, wait
 from functools import partial
 
 from cluster import Cluster, EtcdCluster
@@ -43,10 +46,13 @@ LOADS = {
 }
 # The load for which the processor time is told as well.
 COUNTED = "puts, 256 clients"
-SECONDS = 12
+SECONDS = 6
 PUTS_SECONDS = 8
+STEADY_SECONDS = 60
+COMPACTION_SECONDS = 14
 # Election timeouts are random, so one run of the part `failover` is the mean of so many.
-KILLS = 8
+FAILOVERS = 5
+LEADER_FAILURES = {"crash": signal.SIGKILL, "shutdown": signal.SIGTERM, "hang": signal.SIGSTOP}
 SLOW_SYNCS_MS = (10, 100, 500)
 
 
@@ -83,22 +89,34 @@ def floor(program: pathlib.Path) -> Figures:
 
 
 def failover(program: pathlib.Path) -> Figures:
-    pauses = [pause_ms(program) for _ in range(KILLS)]
-    return {"failover after a leader crash, ms": statistics.mean(pauses)}
-
-
-def pause_ms(program: pathlib.Path) -> float:
     with EtcdCluster(program, 3) as cluster:
-        leader = cluster.leader()
-        follower = cluster.follower()
-        bench(cluster, "put --duration 1s")
+        return {
+            f"failover after a leader {name}, ms": statistics.mean(pause_ms(cluster, how) for _ in range(FAILOVERS))
+            for name, how in LEADER_FAILURES.items()
+        }
 
-        begun = time.monotonic()
-        leader.running.kill()
-        # A try that went to the dead leader is given up soon, so that neither system is judged by its timeouts.
-        put = json.dumps({"key": b64("k")})
-        wait_until("a put", lambda: follower.request("/v3/kv/put", put, seconds=0.05)[0] == 200, pause=0.01)
-        return (time.monotonic() - begun) * 1000
+
+def pause_ms(cluster: EtcdCluster, how: signal.Signals) -> float:
+    """The longest time between two successful puts at a follower, while the leader gets this signal."""
+    bench(cluster, "put --duration 300ms")
+    leader = cluster.leader()
+    follower = cluster.follower()
+    old_term = term(follower)
+    put = json.dumps({"key": b64("k")})
+    successes = [time.monotonic()]
+
+    def new_leader_has_written() -> bool:
+        # A try that went to the failed leader is given up soon, so that neither system is judged by its timeouts.
+        status, body = follower.request("/v3/kv/put", put, seconds=0.05)
+        if status != 200:
+            return False
+        successes.append(time.monotonic())
+        return int(json.loads(body)["header"]["raft_term"]) > old_term
+
+    leader.running.process.send_signal(how)
+    wait_until("a put", new_leader_has_written, pause=0.01)
+    restart(cluster, leader)
+    return 1000 * max(later - earlier for earlier, later in itertools.pairwise(successes))
 
 
 def slow_disks(program: pathlib.Path) -> Figures:
@@ -133,12 +151,29 @@ def slow_pause_ms(cluster: EtcdCluster) -> float:
     return (time.monotonic() - begun) * 1000
 
 
-def size(keys: int, value_bytes: int, program: pathlib.Path) -> Figures:
+def steady_puts(cluster: EtcdCluster, keys: int) -> Figures:
+    """Overwrites keys at a fixed rate, while the members compact their history and save snapshots."""
+    load = f"put --clients 64 --rate 1000 --key-space {keys} --duration {STEADY_SECONDS}s"
+    member = cluster.members[0]
+
+    with ThreadPoolExecutor() as pool:
+        puts = pool.submit(bench, cluster, load)
+        while not wait([puts], timeout=COMPACTION_SECONDS).done:
+            member.call("kv/compaction", revision=member.call("maintenance/status")["header"]["revision"])
+
+    quantiles = {"median": "p50_ms", "p99": "p99_ms", "p99.9": "p999_ms"}
+    return {f"{name} latency at 1,000 puts a second, µs": 1000 * puts.result()[it] for name, it in quantiles.items()}
+
+
+def size(keys: int, value_bytes: int, program: pathlib.Path, with_latency: bool = False) -> Figures:
     name = f"{keys:,} values of {value_bytes:,} bytes"
-    with EtcdCluster(program, 3, QUOTA) as cluster:
+    # etcd 3.6 saves a snapshot this often by default. Quorate does so by the size of its log.
+    with EtcdCluster(program, 3, QUOTA, "--snapshot-count=10000") as cluster:
         fill(cluster, keys, value_bytes)
+        figures = steady_puts(cluster, keys) if with_latency else {}
+
         puts = f"put --clients 256 --key-space {keys} --value-size {value_bytes} --duration {PUTS_SECONDS}s"
-        figures = {f"{name}: puts per second": bench(cluster, puts)["per_second"]}
+        figures[f"{name}: puts per second"] = bench(cluster, puts)["per_second"]
 
         member = cluster.follower()
         figures[f"{name}: memory after the puts, MiB"] = memory_mib(member)
@@ -154,7 +189,7 @@ MEASURES: dict[str, Measure] = {
     "rates": rates,
     "failover": failover,
     "slow-disks": slow_disks,
-    "keys": partial(size, 1_000_000, 256),
+    "keys": partial(size, 1_000_000, 256, with_latency=True),
     "values": partial(size, 300_000, 4096),
 }
 PARTS = [*MEASURES, "floor", "tasks", "large", "takeover", "simulate"]

@@ -47,7 +47,20 @@ VECTOR_DATABASE = ["timestamp --clients 1", "timestamp --clients 1000 --connecti
 WITH_TLS = [READS[1], PUTS[1]]
 IN_EXTERNAL_MODE = PUTS[:2]
 
-FAILURES = {"kill": "crash (SIGKILL)", "terminate": "graceful shutdown (SIGTERM)", "freeze": "hang (SIGSTOP)"}
+# The name of each row, its step and field in the report of `quorate bench fleet`, and its format.
+FLEET_ROWS = [
+    ("Registering all executors, s", "executors register", "seconds", ".1f"),
+    ("Starting ten tasks on each, s", "tasks start", "seconds", ".1f"),
+    ("Idle fleet: CPU cores of the leader", "the fleet is idle", "leader_cores", ".2f"),
+    ("Idle fleet: CPU cores of all executors", "the fleet is idle", "executor_cores", ".2f"),
+    ("Leader killed: expired leases", "the leader is killed", "registrations", ","),
+    ("Leader killed: restarted tasks", "the leader is killed", "task_starts", ","),
+    ("Leader killed: lease margin, ms", "the leader is killed", "lease_margin_ms", ","),
+    ("Rolling restart: expired leases", "all masters restart in turn", "registrations", ","),
+    ("Rolling restart: restarted tasks", "all masters restart in turn", "task_starts", ","),
+    ("Rolling restart: lease margin, ms", "all masters restart in turn", "lease_margin_ms", ","),
+    ("Replacing the tasks of a lost zone, including 7 s for their leases, s", "a zone is lost", "seconds", ".1f"),
+]
 
 
 @dataclass(frozen=True)
@@ -57,14 +70,22 @@ class Effort:
     rounds: int
     warm_up: str
     duration: str
-    failovers: int
+    real_executors: tuple[int, ...]
     stored_puts: int
     executors: int
     seeds: int
 
 
-FULL = Effort(rounds=3, warm_up="300ms", duration="8s", failovers=5, stored_puts=500_000, executors=10_000, seeds=200)
-QUICK = Effort(rounds=1, warm_up="0s", duration="300ms", failovers=1, stored_puts=1000, executors=100, seeds=2)
+FULL = Effort(
+    rounds=3,
+    warm_up="300ms",
+    duration="8s",
+    real_executors=(500, 1500),
+    stored_puts=500_000,
+    executors=10_000,
+    seeds=200,
+)
+QUICK = Effort(rounds=1, warm_up="0s", duration="300ms", real_executors=(3,), stored_puts=1000, executors=100, seeds=2)
 
 
 class Rates:
@@ -196,17 +217,42 @@ def tls_and_external_mode(rates: Rates) -> str:
     return f"### TLS and external mode\n\n{table(heads, rows)}"
 
 
-def failover(effort: Effort) -> str:
-    rows = []
-    for how, name in FAILURES.items():
-        command = f"bench failover --how {how} --rounds {effort.failovers}"
+def large_job(effort: Effort) -> str:
+    specification = {"type": "JOB_TYPE_BATCH", "argv": ["true"], "tasks": 10_000}
+    requests = {
+        "submit": {"id": "large", "specification": specification},
+        "cancel": {"id": "large"},
+        "delete": {"id": "large"},
+    }
+    times: defaultdict[str, list[float]] = defaultdict(list)
+    progress("a job of 10,000 tasks")
+
+    with running_masters(1) as cluster:
+        for _ in range(5 * effort.rounds):
+            for name, body in requests.items():
+                begun = time.monotonic()
+                status, text = cluster.masters[0].request(f"/v1/jobs/{name}", json.dumps(body))
+                times[name].append(1000 * (time.monotonic() - begun))
+                if status != 200:
+                    raise RuntimeError(f"{name}: {status} {text}")
+
+    rows = [
+        [f"`/v1/jobs/{name}`", f"{statistics.median(each):.0f}", f"{max(each):.0f}"] for name, each in times.items()
+    ]
+    return "### A job of 10,000 tasks\n\n" + table(["Request", "Median latency, ms", "Highest latency, ms"], rows)
+
+
+def fleet_on_sockets(effort: Effort) -> str:
+    def steps_of(executors: int) -> dict[str, Any]:
+        command = f"bench fleet --executors {executors}"
         progress(command)
         report = json.loads(run(PROGRAM, *command.split(), "-o", "json", seconds=PATIENCE).stdout)
-        rows.append([name, f"`quorate {command}`", f"{report['median_ms']:,.0f}", f"{report['worst_ms']:,.0f}"])
+        return {step["step"]: step for step in report["steps"]}
 
-    return "### Failover\n\n" + table(
-        ["Leader failure", "Command", "Median write outage, ms", "Longest write outage, ms"], rows
-    )
+    reports = [steps_of(executors) for executors in effort.real_executors]
+    rows = [[name, *(f"{steps[step][field]:{form}}" for steps in reports)] for name, step, field, form in FLEET_ROWS]
+    heads = ["`quorate bench fleet --executors`", *(f"{executors:,}" for executors in effort.real_executors)]
+    return f"### A fleet on real sockets\n\n{table(heads, rows)}"
 
 
 def memory_and_restart(effort: Effort) -> str:
@@ -339,7 +385,7 @@ def main() -> None:
     if file_system(directory) in ("tmpfs", "ramfs") and not options.quick:
         sys.exit(f"{directory} is in memory, where a sync costs nothing: name another one with --directory")
 
-    # The harness and `quorate bench failover` both keep their data in temporary directories.
+    # The harness and `quorate bench fleet` both keep their data in temporary directories.
     tempfile.tempdir = os.environ["TMPDIR"] = str(directory)
 
     rates = measure_rates(effort)
@@ -347,8 +393,9 @@ def main() -> None:
         circumstances(effort, rates, directory),
         own_api(rates),
         tls_and_external_mode(rates),
-        failover(effort),
         memory_and_restart(effort),
+        fleet_on_sockets(effort),
+        large_job(effort),
         "### Scheduler throughput",
         fleet(effort.executors),
         fleet(10 * effort.executors),

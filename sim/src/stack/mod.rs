@@ -319,7 +319,7 @@ impl Simulation {
             history: History::default(),
             process_rules: ProcessRules::default(),
             rows: SharedRows::default(),
-            store: Store::new(plan.seed),
+            store: Store::new(&plan),
             library_store: LibraryStore::default(),
             masters,
             executors,

@@ -238,7 +238,7 @@ impl World {
             executors,
             clients,
             rows,
-            store: Store::new(plan.seed),
+            store: Store::new(&plan),
             application,
             application_awaited_ms: None,
             availability: Availability::default(),

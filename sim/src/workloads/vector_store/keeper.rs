@@ -280,9 +280,7 @@ impl Keeper {
 
         // A node that the tenant has left may have yet to confirm its releases.
         let holding = list.nodes.iter().filter(|node| node.serving > 0).count();
-        // It also keeps serving the replicas for which the tenant's nodes have no memory.
-        let keeps_leaving = list.lacking > list.under_replicated;
-        let is_bounded = !world.temper.has_tenant || keeps_leaving || holding <= TENANT_NODES as usize;
+        let is_bounded = !world.temper.has_tenant || holding <= TENANT_NODES as usize;
         context.ledger.check(Invariant::MemoryKept, is_bounded, || {
             format!("the tenant has {TENANT_NODES} query nodes: {list:?}")
         });

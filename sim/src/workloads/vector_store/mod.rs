@@ -18,14 +18,14 @@ mod writer;
 use crate::{
     common::wire::{Answer, Request},
     oracle::Ledger,
-    plan::StorePart,
+    plan::{Plan, StorePart},
 };
 use auditor::Auditor;
 use keeper::Keeper;
 use process::{Context, Next, Reply};
 use proxy::Proxy;
 use query_node::QueryNode;
-use quorate_core::random::Rng;
+use quorate_core::{level::RECONCILER_LEVEL, random::Rng};
 use quorate_proto::v2::{self, request::Body as AskV2};
 use reader::{Reader, Servers};
 use std::collections::BTreeMap;
@@ -101,8 +101,12 @@ pub(crate) struct Store {
 }
 
 impl Store {
-    pub(crate) fn new(seed: u64) -> Self {
-        let world = World::new(Temper::drawn(&mut Rng::new(seed, PART_TEMPER)));
+    pub(crate) fn new(plan: &Plan) -> Self {
+        let mut temper = Temper::drawn(&mut Rng::new(plan.seed, PART_TEMPER));
+        // Older masters ignore the size of nodes, and could give a tenant only the small ones that are meant for imports.
+        temper.imports &= !temper.has_tenant || plan.masters.program(0) >= RECONCILER_LEVEL;
+
+        let world = World::new(temper);
         Self { world, runs: BTreeMap::new(), parts: BTreeMap::new(), started: 0 }
     }
 

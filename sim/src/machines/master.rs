@@ -103,6 +103,8 @@ pub struct Master {
     pub saves: Index,
     /// Its commit index when it began to save that state.
     pub commit_at_save: Index,
+    /// The index of the snapshot from which this run has started, until it saves another.
+    pub(crate) started_from: Index,
     /// Until when its processor is busy.
     pub busy_until: u64,
     /// The damage to its disk that it was told about.
@@ -193,6 +195,7 @@ impl Master {
             steps: Vec::new(),
             saves: Index(0),
             commit_at_save: Index(0),
+            started_from: Index(0),
             busy_until: 0,
             told_damage: None,
             batch: None,

@@ -92,6 +92,7 @@ impl World {
         // The plan's own limits of the log decide when a checkpoint is due.
         let checkpoint_bytes = self.has_value_files.then_some(u64::MAX);
         crate::metrics::option_coverage::note_settings("master", &config);
+        self.masters[at].started_from = recovered.snapshot.as_ref().map_or(Index(0), |it| it.at.index);
         self.masters[at].node =
             Some(Node::start_hosting(self.hosted_by(place), config, recovered, seed, now, checkpoint_bytes));
         self.mark(1, place, run, &[]);
@@ -251,6 +252,7 @@ impl World {
                 }
                 let commit = master.node.as_ref().map_or(Index(0), |node| node.raft().commit());
                 self.masters[at].commit_at_save = commit;
+                self.masters[at].started_from = Index(0);
                 self.masters[at].saves = snapshot.at.index;
                 self.disk_later(at, 20, DiskEvent::Saved(snapshot));
             }

@@ -604,7 +604,9 @@ impl World {
                 let saving = master.commit_at_save;
                 log::is_bounded_behind(&mut self.ledger, node, master.id, &self.plan.masters, saving);
             } else if !late {
-                log::is_bounded(&mut self.ledger, node, master.id, &self.plan.masters);
+                // Entries that a leader had kept for a follower outlast its restart, until the next snapshot.
+                let covered = master.started_from;
+                log::is_bounded_behind(&mut self.ledger, node, master.id, &self.plan.masters, covered);
             }
             let mut alarms = node.alarms();
             alarms.retain(|alarm| !self.reports_stray(alarm));

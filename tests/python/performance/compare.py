@@ -46,7 +46,7 @@ LOADS = {
 }
 # The load for which the processor time is told as well.
 COUNTED = "puts, 256 clients"
-SECONDS = 6
+SECONDS = 12
 PUTS_SECONDS = 8
 STEADY_SECONDS = 60
 COMPACTION_SECONDS = 14

@@ -4,7 +4,9 @@ use super::{World, catalog::photos, channels::LATE};
 use crate::{
     command::Command,
     level::{RECONCILER_LEVEL, V2_LEVEL},
-    limits::{LOAD_BACKOFF_MS, LOAD_QUEUE, LOAD_TIMEOUT_MS, RESTART_GRACE_MS, TROUBLED_REPLICAS},
+    limits::{
+        HEARTBEAT_COPIES, LOAD_BACKOFF_MS, LOAD_QUEUE, LOAD_TIMEOUT_MS, RESTART_GRACE_MS, TROUBLED_REPLICAS,
+    },
     types::ParticipantId,
 };
 use pb::{ParticipantRole::QueryNode, RefusalCode, client_reply::Body};
@@ -200,6 +202,34 @@ fn a_load_queue_is_bounded_and_what_waits_behind_it_moves_for_free() {
     fleet.join(node("c", "z", 1_000));
     assert_eq!(fleet.obey().len(), 300, "no segment is loaded twice");
     assert!(fleet.counts().iter().all(|count| (90..=110).contains(count)), "{:?}", fleet.counts());
+}
+
+#[test]
+fn a_load_that_has_grown_waits_for_the_releases_that_make_room_for_it() {
+    const MEMORY: u64 = 301;
+    let first_releases = HEARTBEAT_COPIES as u64;
+
+    for (size, fits_at_once) in [(first_releases + 1, true), (first_releases + 2, false), (MEMORY, false)] {
+        let mut fleet = Fleet::new();
+        fleet.create("old", MEMORY as usize - 1);
+        fleet.create("new", 1);
+        let [small, large] =
+            [("a", MEMORY), ("b", 10_000)].map(|(host, most)| fleet.join(node(host, "z", most)));
+        fleet.world.added(load("old", 2));
+        fleet.obey();
+        fleet.world.added(load("new", 2));
+        fleet.world.added(message!(v2::ReleaseRequest { collection: "old".into() }));
+        fleet.world.tend();
+
+        fleet.size = size * FULL;
+        let loaded =
+            message!(v2::LoadedCopy { copy: fleet.duties(large).load[0].copy, memory_bytes: fleet.size });
+        fleet.world.added(message!(v2::ReportCopiesRequest { participant: large, loaded: vec![loaded] }));
+
+        let duties = fleet.duties(small);
+        assert_eq!((duties.release.len(), duties.load.len()), (HEARTBEAT_COPIES, usize::from(fits_at_once)));
+        assert_eq!(fleet.obey(), [small]);
+    }
 }
 
 #[test]

@@ -133,10 +133,12 @@ impl Tables {
 
         let usage = self.places.usage(node);
         answer.more_loads = usage.queued > 0 || self.places.has_departures();
-        // Another node may just have reported a larger size. The reconciler then decides first which replicas this one keeps.
-        if level >= RECONCILER_LEVEL
-            && self.places.node(node).is_some_and(|it| usage.kept_bytes > it.memory_bytes)
-        {
+
+        // Another node may just have reported a larger size. Loads then wait until the reconciler has decided which replicas
+        // this node keeps, and until the node has been told of enough releases. Those may take several responses.
+        let releases = Vec::from_iter(copies(CopyState::Releasing));
+        let held = releases.iter().fold(usage.bytes, |sum, (place, _)| sum.wrapping_sub(place.memory_bytes));
+        if level >= RECONCILER_LEVEL && self.places.node(node).is_some_and(|it| held > it.memory_bytes) {
             answer.more_loads |= !loads.is_empty();
             loads.clear();
         }
@@ -152,7 +154,7 @@ impl Tables {
                 location: listed.map_or(&place.location, |segment| &segment.facts.location).clone(),
             }));
         }
-        answer.release.extend(copies(CopyState::Releasing).map(|(_, copy)| copy));
+        answer.release.extend(releases.into_iter().map(|(_, copy)| copy));
     }
 
     pub(crate) fn list_query_nodes(&self) -> v2::ListQueryNodesReply {

@@ -135,8 +135,8 @@ pub const JOB_ACTIONS_LEVEL: u32 = 11;
 /// From this level on, the tasks of a large job are examined at intervals, instead of after each change of a task.
 pub const PACED_JOBS_LEVEL: u32 = 11;
 
-/// Masters whose programs know this level let lease renewals share quorum rounds and log entries, and do not wake up
-/// for requests that they have already answered.
+/// Masters whose programs know this level let executor heartbeats share quorum rounds, let early lease renewals share
+/// log entries, and do not wake up for requests that they have already answered.
 pub const PACED_RENEWALS_LEVEL: u32 = 11;
 
 /// The newest feature level that shipped programs know.

@@ -100,7 +100,7 @@ impl Jobs {
 
         // A clone that registers after the request takes over the identity that the request has named.
         let is_inherited = fleet.is_clone(machine)
-            && self.listing(fleet, &data).is_some_and(|listed| listed.state == VolumeState::Deleting);
+            && self.listings(fleet, &data).any(|listed| listed.state == VolumeState::Deleting);
         let is_doomed = self.volumes.doomed.get_mut(&data).map(Option::take).is_some() || is_inherited;
         let user = self.user_of(&data);
 
@@ -186,12 +186,13 @@ impl Jobs {
         fleet.is_clone(machine) || limits.any(|limit| is_drained || has_waited(limit))
     }
 
-    fn listing(&self, fleet: &Failover, (task, machine, name): &Data) -> Option<VolumeStatus> {
+    /// There may be several: a clone gets another directory id if the response to its first registration is lost.
+    fn listings(&self, fleet: &Failover, (task, machine, name): &Data) -> impl Iterator<Item = VolumeStatus> {
         let of_task = self.volumes.listed.range((task.clone(), 0, String::new())..);
-        let mut of_task = of_task.take_while(|((it, ..), _)| it == task);
-        let is_there = |directory| fleet.machines_with(directory).any(|it| it == *machine);
+        let of_task = of_task.take_while(move |((it, ..), _)| it == task);
+        let is_there = move |directory| fleet.machines_with(directory).any(|it| it == *machine);
         of_task
-            .find(|((_, directory, it), _)| it == name && is_there(*directory))
+            .filter(move |((_, directory, it), _)| it == name && is_there(*directory))
             .map(|(_, (status, _))| *status)
     }
 
@@ -205,8 +206,8 @@ impl Jobs {
         for data in attempt.volumes(&id, machine).filter(|_| !fleet.is_clone(machine)) {
             let is_online = task.status.state == TaskState::Online;
             let is_right = self
-                .listing(fleet, &data)
-                .is_some_and(|it| it.state == VolumeState::Attached && (it.has_data || !is_online));
+                .listings(fleet, &data)
+                .any(|it| it.state == VolumeState::Attached && (it.has_data || !is_online));
             judge.check(Promise::VolumeKept, is_right, || {
                 format!("{id} is on machine {machine}, where its volume {} is not listed as its data", data.2)
             });
@@ -215,7 +216,8 @@ impl Jobs {
 
     pub(super) fn check_volume_deadlines(&self, judge: &mut Judge<'_>, fleet: &Failover) {
         for (data @ (task, machine, name), since) in &self.volumes.data {
-            let executor = fleet.leased(judge, *machine).filter(|_| self.listing(fleet, data).is_none());
+            let executor =
+                fleet.leased(judge, *machine).filter(|_| self.listings(fleet, data).next().is_none());
             // An executor reports its volumes when it registers.
             let has_reported =
                 |it: &_| fleet.registration(*it).is_some_and(|it| it.has_joined && it.registered_at > *since);

@@ -180,8 +180,14 @@ impl Catalog {
 
     /// Whether a loaded replica has a reason to move that is not the balance.
     fn must_move(&self, (before, after): (&v2::Place, &v2::Place), from: u64, commit: &Commit<'_>) -> bool {
-        let spreads =
-            |to: &v2::Copy| self.collisions(before, to.node, from) < self.collisions(before, from, from);
+        // The same entry may first have reinstated another replica, or given up on an overdue one.
+        let spreads = |to: &v2::Copy| {
+            let mut others = after.clone();
+            others.copies.retain(|it| it.node != to.node);
+            [before, &others]
+                .iter()
+                .any(|it| self.collisions(it, to.node, from) < self.collisions(it, from, from))
+        };
         !self.is_allowed(before, from)
             || self.may_lack_memory(from, commit)
             || after

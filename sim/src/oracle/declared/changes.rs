@@ -91,7 +91,14 @@ fn check_pace(ledger: &mut Ledger, step: &Step<'_>, (id, job): (&JobId, &pb::Job
     let is_up =
         |key, task: &pb::Task| task.stopping.is_empty() || (is_preempted(step.after, key) && was_up(key));
     let available = online().filter(|(key, task)| is_up(key, task) && counts(task)).count() as u32;
-    let stopped = Vec::from_iter(online().filter(|(key, task)| {
+    // The user has asked for fewer tasks. A rollback in the same entry, or start-first, does not bring them back.
+    let old_size = step.before.job(id).map_or(0, |old| old.specification().own_tasks());
+    let is_scaled_away = |key: &TaskKey| {
+        super::is_job_request(&step.proposal.command)
+            && key.number < old_size
+            && step.after.task_facts(key).stop == Some(StopCause::Surplus)
+    };
+    let stopped = Vec::from_iter(online().filter(|(key, _)| !is_scaled_away(key)).filter(|(key, task)| {
         let executor = ExecutorId(task.executor);
         let is_leaving = step.after.executor(executor).is_some_and(|it| is_shutting_down(step.after, it));
         was_up(key) && !is_up(key, task) && !step.after.is_cut_off(executor) && !is_leaving
@@ -104,13 +111,17 @@ fn check_pace(ledger: &mut Ledger, step: &Step<'_>, (id, job): (&JobId, &pb::Job
 
     let parallel = job.options().update.unwrap_or_default().parallel;
     memory.peak = memory.peak.max(available + stopped.len() as u32).min(most_available(step, id, job));
-    ledger.check(Invariant::RollsGently, stopped.is_empty() || available + parallel >= memory.peak, says);
+    // If a hold wants another version for a task, that task is an old one, and need not prove itself.
+    let wanted = |number| next_version(step.after, id, number);
+    let unwanted =
+        online().filter(|(key, it)| is_up(key, it) && !counts(it) && wanted(key.number) != version);
+    let left = available + unwanted.count() as u32;
+    ledger.check(Invariant::RollsGently, stopped.is_empty() || left + parallel >= memory.peak, says);
 
     let is_fetching = records::<v2::VersionImage>(step.after, format!("/_frame/job-images/{id}/").as_bytes())
         .iter()
         .any(|it| !it.fetching.is_empty());
     let has_absent = online().any(|(_, task)| step.after.is_cut_off(ExecutorId(task.executor)));
-    let wanted = |number| next_version(step.after, id, number);
     let is_tied = |key: &TaskKey| has_drained_volume(step.after, key, wanted(key.number));
     let is_current = |task: &pb::Task| {
         (task.version == version) == (wanted(task.number) == version) && task.epoch >= memory.restarted_at

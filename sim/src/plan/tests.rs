@@ -299,5 +299,5 @@ fn a_change_of_what_seeds_mean_comes_with_a_new_number() {
         core::hash::Hasher::write(&mut hasher, &plan);
     }
     let made = (GENERATOR, core::hash::Hasher::finish(&hasher));
-    assert_eq!(made, (51, 0x0be3_b339_f740_bb66), "{made:x?}");
+    assert_eq!(made, (52, 0x325d_787a_582f_5da2), "{made:x?}");
 }

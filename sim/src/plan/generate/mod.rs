@@ -22,7 +22,7 @@ use feature::Group;
 use swarm::Swarm;
 
 /// Increased with every change of the plans that seeds generate.
-pub const GENERATOR: u32 = 51;
+pub const GENERATOR: u32 = 52;
 
 /// The limits of generated plans.
 #[derive(Clone, Copy, Debug)]

@@ -1,7 +1,7 @@
 //! Features that only change settings and hardware, often to an extreme.
 
 use super::{Draft, draft::OPERATOR};
-use crate::plan::{FlowPlan, LogPlan, Operation};
+use crate::plan::{ActionKind, FlowPlan, LogPlan, Operation};
 use quorate_core::limits;
 
 pub(super) fn distant_network(draft: &mut Draft) {
@@ -151,7 +151,11 @@ fn window(draft: &Draft) -> FlowPlan {
     const CAUGHT_UP_MS: u64 = 20_000;
     /// The size of a usual entry, in bytes.
     const ENTRY: u64 = 300;
+    /// The vector store never stops writing. The cluster settles only if it can commit more than this.
+    const STORE_ENTRIES_PER_SECOND: u64 = 50;
 
+    let has_store = draft.actions.iter().any(|it| matches!(it.kind, ActionKind::Store { .. }));
+    let store_entries = if has_store { STORE_ENTRIES_PER_SECOND * draft.round_ms() / 1_000 } else { 0 };
     let entries = (BEHIND.0 * draft.round_ms()).div_ceil(CAUGHT_UP_MS);
     let chunk =
         (BEHIND.1 * draft.round_ms()).div_ceil(CAUGHT_UP_MS).max(limits::SNAPSHOT_CHUNK_BYTES_MIN as u64);
@@ -162,7 +166,11 @@ fn window(draft: &Draft) -> FlowPlan {
 
     let most = FlowPlan::default();
     FlowPlan {
-        uncommitted_bytes: limit(1, most.uncommitted_bytes, &[1, 300, 300, 2_000, 20_000]),
+        uncommitted_bytes: limit(
+            store_entries * ENTRY,
+            most.uncommitted_bytes,
+            &[1, 300, 300, 2_000, 20_000],
+        ),
         append_bytes: limit(entries * ENTRY, most.append_bytes, &[1, 500, 10_000]),
         append_entries: limit(entries, most.append_entries, &[1, 2, 7, 100]),
         inflight_messages: limit(1, most.inflight_messages, &[1, 2, 2, 5]),

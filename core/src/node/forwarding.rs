@@ -109,7 +109,10 @@ impl Node {
 
         self.held_heartbeats.until = self.now.time + self.config.timing.heartbeat / PACED_BATCHES;
         for forward in core::mem::take(&mut self.held_heartbeats.requests) {
-            if let Some(&Forwarded { leader, .. }) = self.waiting.forwarded.get(&forward.id) {
+            // The leader may have been replaced or downgraded during the pause. The heartbeat is then as good as lost.
+            if let Some(&Forwarded { leader, .. }) = self.waiting.forwarded.get(&forward.id)
+                && self.shares_v2_with(leader)
+            {
                 self.send_v2(leader, v2::envelope::Body::Forward(forward));
             }
         }

@@ -353,6 +353,28 @@ fn a_follower_forwards_frequent_heartbeats_together_unless_their_clients_have_le
 }
 
 #[test]
+fn a_held_heartbeat_is_not_sent_to_a_leader_that_may_no_longer_understand_it() {
+    for level in [None, Some(V2_LEVEL - 1), Some(V2_LEVEL)] {
+        let mut client = Client::of(Cluster::new(3));
+        client.add_executor();
+        let (leader, follower) = (client.cluster.leader(), client.cluster.follower());
+        client.added(follower, heartbeat());
+
+        let cluster = &mut client.cluster;
+        let node = cluster.nodes.get_mut(&follower).unwrap();
+        node.step_full(cluster.now, NodeInput::Request(RequestKey(101), None, Box::new(heartbeat().into())));
+        match level {
+            Some(level) => node.peers.set_level(leader, level),
+            None => node.peers.forget_level(leader),
+        }
+
+        node.now.time = node.held_heartbeats.next_deadline();
+        node.forward_heartbeats();
+        assert_eq!(node.poll_full().is_some(), level == Some(V2_LEVEL), "{level:?}");
+    }
+}
+
+#[test]
 fn a_skip_that_is_retried_at_a_new_leader_gets_its_first_answer_and_is_one_order() {
     let mut client = Client::of(Cluster::new(3));
     let old = client.cluster.leader();

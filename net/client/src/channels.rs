@@ -3,13 +3,15 @@
 use crate::{
     dial::{Channel, Connection, Credentials},
     limits::CHANNELS,
-    rt::{Duration, lock},
+    rt::{Duration, Instant, lock},
 };
 use std::{collections::BTreeMap, fmt, sync::Mutex};
 
 /// Connections by address, opened at first use. When there are too many, the least recently used one is dropped.
 pub struct Channels {
     connect: Duration,
+    /// See [`keeping_handshakes`](Self::keeping_handshakes).
+    handshake: Duration,
     pub(crate) credentials: Credentials,
     cached: Mutex<Cached>,
 }
@@ -18,8 +20,25 @@ pub struct Channels {
 struct Cached {
     /// Counts the look-ups, as a clock for "least recently used".
     uses: u64,
-    /// Each connection, with the value of `uses` at its last look-up.
-    by_address: BTreeMap<String, (Channel, u64)>,
+    by_address: BTreeMap<String, Entry>,
+}
+
+#[derive(Clone)]
+struct Entry {
+    channel: Channel,
+    /// Distinguishes it from earlier and later connections to the same address.
+    id: u64,
+    /// Until when it is kept without an answer. The first answer ends that period.
+    handshake_deadline: Instant,
+    /// The value of `uses` at its last look-up.
+    used: u64,
+}
+
+/// The connection of a request stream, with the id and the deadline of its entry in the cache.
+pub(crate) struct StreamConnection {
+    pub(crate) channel: Connection,
+    pub(crate) id: u64,
+    pub(crate) handshake_deadline: Instant,
 }
 
 impl fmt::Debug for Channels {
@@ -31,7 +50,16 @@ impl fmt::Debug for Channels {
 impl Channels {
     /// `connect`: how long opening a connection may take.
     pub fn new(connect: Duration, credentials: Credentials) -> Self {
-        Self { connect, credentials, cached: Mutex::default() }
+        Self { connect, handshake: Duration::ZERO, credentials, cached: Mutex::default() }
+    }
+
+    /// Gives a server this long to answer on a new connection [for a request stream](Self::for_stream).
+    ///
+    /// After a failover, many clients connect at once, and their handshakes queue up. If each client replaced a late
+    /// handshake with a new one, the queue would never drain.
+    pub(crate) const fn keeping_handshakes(mut self, limit: Duration) -> Self {
+        self.handshake = limit;
+        self
     }
 
     /// The connection to `host:port`. Fails if the address is not valid.
@@ -41,25 +69,56 @@ impl Channels {
 
     /// Like [`get`](Self::get), but calls on the channel carry no login.
     pub fn channel(&self, address: &str) -> Result<Channel, String> {
+        self.entry(address, Duration::ZERO).map(|entry| entry.channel)
+    }
+
+    /// The connection for a request stream. Only a stream can wait for a slow handshake without delaying its callers.
+    pub(crate) fn for_stream(&self, address: &str) -> Result<StreamConnection, String> {
+        let Entry { channel, id, handshake_deadline, .. } = self.entry(address, self.handshake)?;
+        Ok(StreamConnection { channel: self.credentials.connection(channel), id, handshake_deadline })
+    }
+
+    fn entry(&self, address: &str, handshake: Duration) -> Result<Entry, String> {
         let mut cached = lock(&self.cached);
         cached.uses += 1;
         let uses = cached.uses;
 
-        if let Some((channel, used)) = cached.by_address.get_mut(address) {
-            *used = uses;
-            return Ok(channel.clone());
+        if let Some(entry) = cached.by_address.get_mut(address) {
+            entry.used = uses;
+            return Ok(entry.clone());
         }
 
-        let channel = self.credentials.channel(address, self.connect)?;
+        let channel = self.credentials.patient_channel(address, self.connect, handshake)?;
         if cached.by_address.len() >= CHANNELS {
-            let oldest = cached.by_address.iter().min_by_key(|(_, (_, used))| *used);
+            let oldest = cached.by_address.iter().min_by_key(|(_, entry)| entry.used);
             if let Some(oldest) = oldest.map(|(address, _)| address.clone()) {
                 cached.by_address.remove(&oldest);
             }
         }
 
-        cached.by_address.insert(address.to_owned(), (channel.clone(), uses));
-        Ok(channel)
+        let entry = Entry { channel, id: uses, handshake_deadline: Instant::now() + handshake, used: uses };
+        cached.by_address.insert(address.to_owned(), entry.clone());
+        Ok(entry)
+    }
+
+    /// The addresses of all cached connections.
+    pub(crate) fn addresses(&self) -> Vec<String> {
+        lock(&self.cached).by_address.keys().cloned().collect()
+    }
+
+    /// Whether the connection to this address is new, and its server still has time to answer.
+    pub(crate) fn is_in_handshake(&self, address: &str) -> bool {
+        lock(&self.cached)
+            .by_address
+            .get(address)
+            .is_some_and(|entry| Instant::now() < entry.handshake_deadline)
+    }
+
+    /// Records that the server has answered on this connection.
+    pub(crate) fn note_answer(&self, address: &str, id: u64) {
+        if let Some(entry) = lock(&self.cached).by_address.get_mut(address).filter(|entry| entry.id == id) {
+            entry.handshake_deadline = Instant::now();
+        }
     }
 
     /// Whether a connection to this address is cached.
@@ -70,5 +129,13 @@ impl Channels {
     /// Drops a connection that does not answer, so that the next use opens another.
     pub fn forget(&self, address: &str) {
         lock(&self.cached).by_address.remove(address);
+    }
+
+    /// Like [`forget`](Self::forget), but keeps a connection that has already replaced this one.
+    pub(crate) fn forget_connection(&self, address: &str, id: u64) {
+        let mut cached = lock(&self.cached);
+        if cached.by_address.get(address).is_some_and(|entry| entry.id == id) {
+            cached.by_address.remove(address);
+        }
     }
 }

@@ -102,13 +102,33 @@ impl Credentials {
     /// Returns a channel that connects with its first call.
     #[doc(hidden)]
     pub fn channel(&self, address: &str, connect: Duration) -> Result<Channel, String> {
-        self.open(address, connect, Pings { period: CONNECTION_ALIVE, while_idle: true })
+        self.patient_channel(address, connect, Duration::ZERO)
+    }
+
+    /// Like [`channel`](Self::channel), but a server that has accepted the connection has at least `handshake` to complete TLS.
+    pub(crate) fn patient_channel(
+        &self,
+        address: &str,
+        connect: Duration,
+        handshake: Duration,
+    ) -> Result<Channel, String> {
+        let pings = Pings { period: CONNECTION_ALIVE, while_idle: true };
+        let connect = self.patience(connect);
+
+        let mut patient = self.clone();
+        match &mut patient.tls {
+            Some(tls) if handshake > connect => {
+                tls.set_tcp_timeout(connect);
+                patient.open(address, handshake, pings)
+            }
+            _ => self.open(address, connect, pings),
+        }
     }
 
     /// Like [`channel`](Self::channel), for a real etcd, which ends a connection that pings it often, or while no call runs.
     #[doc(hidden)]
     pub fn etcd_channel(&self, address: &str, connect: Duration) -> Result<Channel, String> {
-        self.open(address, connect, Pings { period: ETCD_PING, while_idle: false })
+        self.open(address, self.patience(connect), Pings { period: ETCD_PING, while_idle: false })
     }
 
     pub(crate) fn connection(&self, channel: Channel) -> Connection {
@@ -143,7 +163,7 @@ impl Credentials {
                 Some(tls) => match *tls {},
                 None => None,
             },
-            connect: self.patience(connect),
+            connect,
             ping_period: pings.period,
             pings_while_idle: pings.while_idle,
         }))
@@ -162,7 +182,7 @@ impl Credentials {
 
         Ok(endpoint
             .origin(origin)
-            .connect_timeout(self.patience(connect))
+            .connect_timeout(connect)
             .tcp_nodelay(true)
             .initial_connection_window_size(CONNECTION_WINDOW)
             .initial_stream_window_size(STREAM_WINDOW)

@@ -10,6 +10,10 @@ impl Connector {
         match *self {}
     }
 
+    pub(crate) const fn set_tcp_timeout(&mut self, _: core::time::Duration) {
+        match *self {}
+    }
+
     pub(crate) fn renewal(&self) -> impl Future<Output = ()> + use<> {
         core::future::pending()
     }

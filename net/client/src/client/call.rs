@@ -260,8 +260,12 @@ impl Inner {
         Ok(answer)
     }
 
-    /// Drops the connection to this master, so that the next request opens a new one.
+    /// Drops the connection to this master, so that the next request opens a new one. A handshake may finish first.
     pub(super) fn forget_endpoint(&self, endpoint: &str) {
+        if self.channels.is_in_handshake(endpoint) {
+            return;
+        }
+
         self.channels.forget(endpoint);
         self.request_streams.forget(endpoint);
         self.call_streams.forget(endpoint);

@@ -9,7 +9,7 @@ use super::{
 use crate::{
     channels::Channels,
     dial::Credentials,
-    limits::{CLIENT_CLOSE, CLIENT_CONNECT, HEARTBEAT_REOPEN, MEMBERS_PERIOD},
+    limits::{CLIENT_CLOSE, CLIENT_CONNECT, CLIENT_HANDSHAKE, HEARTBEAT_REOPEN, MEMBERS_PERIOD},
     rt::{self, AsyncMutex, Duration, Instant, lock, timeout},
 };
 use quorate_proto::{
@@ -79,6 +79,8 @@ impl Client {
         credentials: Credentials,
     ) -> Result<Self, ClientError> {
         let seed = options.seed.unwrap_or_else(rt::random);
+        // A single endpoint may be a load balancer. Only a new connection then leads away from a master that hangs.
+        let handshake = if endpoints.len() > 1 { CLIENT_HANDSHAKE } else { Duration::ZERO };
         let endpoints = Mutex::new(Endpoints::new(endpoints, seed)?);
 
         let inner = Arc::new_cyclic(|me| Inner {
@@ -87,7 +89,7 @@ impl Client {
             seed,
             requests: AtomicU64::new(0),
             endpoints,
-            channels: Channels::new(CLIENT_CONNECT, credentials),
+            channels: Channels::new(CLIENT_CONNECT, credentials).keeping_handshakes(handshake),
             session: AsyncMutex::default(),
             keeper: Mutex::default(),
             heartbeats: Heartbeats::default(),
@@ -122,6 +124,7 @@ impl Client {
                 Ok(reply) => {
                     let members = reply.members.into_iter().map(|member| (member.id, member.client_address));
                     lock(&self.inner.endpoints).fall_back_on(members);
+                    self.inner.close_unused_connections();
                     MEMBERS_PERIOD
                 }
                 Err(_) => CLIENT_CONNECT,
@@ -193,6 +196,18 @@ impl Inner {
             || (code == pb::RefusalCode::Exhausted && lock(&self.endpoints).stays())
     }
 
+    /// Leaves a client that stays with one connection. It has others after a failover, and each costs its master some work.
+    fn close_unused_connections(&self) {
+        if !lock(&self.endpoints).stays() {
+            return;
+        }
+
+        let in_use = self.pick();
+        for unused in self.channels.addresses().iter().filter(|address| **address != in_use) {
+            self.forget_endpoint(unused);
+        }
+    }
+
     /// Takes a client that stays back to its first master, once that is in contact with a leader again. Otherwise a rolling
     /// restart would leave most such clients at one master.
     async fn return_home(&self) {
@@ -203,10 +218,7 @@ impl Inner {
         if let Some(Ok(Answer { reply: pb::ClientReply { body: Some(Reply::ListMembers(_)), .. }, .. })) =
             answer
         {
-            let left = lock(&self.endpoints).return_home();
-            if left != home {
-                self.forget_endpoint(&left);
-            }
+            lock(&self.endpoints).return_home();
         }
     }
 

@@ -64,12 +64,10 @@ impl Endpoints {
         (self.stays && *home != self.pick()).then(|| home.clone())
     }
 
-    /// Goes back to the first endpoint. Returns the one that was in use.
-    pub(crate) fn return_home(&mut self) -> String {
-        let left = self.pick();
+    /// Goes back to the first endpoint.
+    pub(crate) fn return_home(&mut self) {
         self.current = self.start % self.list.len();
         self.preferred = None;
-        left
     }
 
     /// Notes that a master has served a request.
@@ -286,7 +284,8 @@ mod tests {
             assert_eq!(spread(&clients), expected);
 
             for client in clients.iter_mut().filter(|it| it.left_home().is_some()) {
-                assert_ne!(client.return_home(), *failed);
+                assert_ne!(client.pick(), *failed);
+                client.return_home();
             }
             assert_eq!(spread(&clients), [4, 4, 4]);
         }

@@ -2,8 +2,7 @@
 
 use super::{Inner, compat, retry::Failure};
 use crate::{
-    channels::Channels,
-    dial::Connection,
+    channels::{Channels, StreamConnection},
     limits::{CALLS_RECHECK, CLIENT_CONNECT, REPLY_BYTES, STREAM_BATCH, STREAM_BATCH_BYTES, STREAM_SILENCE},
     rt::{self, Instant, JoinHandle, Notify, lock, oneshot, select, timeout},
 };
@@ -123,13 +122,13 @@ impl RequestStreams {
             return Ok(Arc::clone(&open.stream));
         }
 
-        let channel = channels.get(endpoint)?;
+        let connection = channels.for_stream(endpoint)?;
         let stream = Arc::new(RequestStream::default());
         let task = rt::spawn(carry(
             Arc::clone(&stream),
             self.service,
             endpoint.to_owned(),
-            channel,
+            connection,
             Weak::clone(client),
         ));
         open.insert(endpoint.to_owned(), Open { stream: Arc::clone(&stream), task });
@@ -282,12 +281,17 @@ impl RequestStream {
 
     /// Marks the stream as ended, and fails every request that has no answer.
     fn end(&self, status: &Status) {
+        lock(&self.state).ended = Some(status.clone());
+        self.filled.notify_one();
+        self.fail_requests(status);
+    }
+
+    /// Fails every request that has no answer. Those that were not sent yet are never sent.
+    fn fail_requests(&self, status: &Status) {
         let (open, waited) = {
             let mut state = lock(&self.state);
-            state.ended = Some(status.clone());
             (std::mem::take(&mut state.open), std::mem::take(&mut state.to_send))
         };
-        self.filled.notify_one();
 
         // Requests are sent in the order of their numbers, so those from the first waiting one on were not sent.
         let first_waited = waited.front().map_or(u64::MAX, |(number, _)| *number);
@@ -361,11 +365,17 @@ async fn carry(
     stream: Arc<RequestStream>,
     service: Service,
     endpoint: String,
-    channel: Connection,
+    connection: StreamConnection,
     client: Weak<Inner>,
 ) {
-    let status = match open(&stream, service, channel).await {
-        Ok(answers) => listen(&stream, answers, &client).await,
+    let id = connection.id;
+    let status = match open(&stream, service, connection).await {
+        Ok(answers) => {
+            if let Some(client) = client.upgrade() {
+                client.channels.note_answer(&endpoint, id);
+            }
+            listen(&stream, answers, &client).await
+        }
         Err(status) => status,
     };
 
@@ -374,12 +384,18 @@ async fn carry(
     if let Some(client) = client.upgrade()
         && !compat::lacks_calls(&status)
     {
-        client.channels.forget(&endpoint);
+        client.channels.forget_connection(&endpoint, id);
     }
     stream.end(&status);
 }
 
-async fn open(stream: &Arc<RequestStream>, service: Service, channel: Connection) -> Result<Replies, Status> {
+/// Waits until the master accepts the stream. Requests wait for at most [`CLIENT_CONNECT`], but a handshake may take longer.
+async fn open(
+    stream: &Arc<RequestStream>,
+    service: Service,
+    connection: StreamConnection,
+) -> Result<Replies, Status> {
+    let StreamConnection { channel, handshake_deadline, .. } = connection;
     let batches = stream::unfold(Arc::clone(stream), |stream| async move {
         let batch = stream.next_batch().await?;
         Some((batch, stream))
@@ -399,9 +415,19 @@ async fn open(stream: &Arc<RequestStream>, service: Service, channel: Connection
             }
         }
     };
-    timeout(CLIENT_CONNECT, opening)
-        .await
-        .unwrap_or_else(|| Err(Status::unavailable("connecting took too long")))
+    futures::pin_mut!(opening);
+
+    loop {
+        if let Some(opened) = timeout(CLIENT_CONNECT, opening.as_mut()).await {
+            return opened;
+        }
+
+        let late = Status::unavailable("connecting took too long");
+        if Instant::now() >= handshake_deadline {
+            return Err(late);
+        }
+        stream.fail_requests(&late);
+    }
 }
 
 fn released_batch(batch: v2::RequestBatch) -> pb::RequestBatch {

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     limits::{TLS_RELOAD, TLS_VERDICT},
-    rt::{sleep, timeout},
+    rt::{Duration, sleep, timeout},
 };
 use futures::{FutureExt as _, future::BoxFuture};
 use hyper::Uri;
@@ -40,6 +40,8 @@ use tokio::net::TcpStream;
 pub struct Connector {
     tls: Tls,
     name: Option<String>,
+    /// See [`set_tcp_timeout`](Self::set_tcp_timeout).
+    tcp_timeout: Option<Duration>,
 }
 
 impl Tls {
@@ -51,7 +53,8 @@ impl Tls {
         let missing = || {
             TlsError::new("a server's certificate cannot be checked without that of its authority".to_owned())
         };
-        self.current().client.as_ref().map(|_| Connector { tls: self.clone(), name }).ok_or_else(missing)
+        let connector = Connector { tls: self.clone(), name, tcp_timeout: None };
+        self.current().client.as_ref().map(|_| connector).ok_or_else(missing)
     }
 }
 
@@ -74,6 +77,12 @@ impl Material {
 }
 
 impl Connector {
+    /// Gives up early on a host that does not accept the connection. TCP retries with growing pauses, so a new connection
+    /// notices the end of a partition sooner.
+    pub(crate) const fn set_tcp_timeout(&mut self, limit: Duration) {
+        self.tcp_timeout = Some(limit);
+    }
+
     /// Resolves when the files that are in use now have been replaced.
     pub(crate) fn renewal(&self) -> impl Future<Output = ()> + use<> {
         let material = self.tls.current();
@@ -120,7 +129,11 @@ impl Connector {
             name => name.map_err(io::Error::other)?,
         };
 
-        let stream = TcpStream::connect(address).await?;
+        let connecting = TcpStream::connect(address);
+        let stream = match self.tcp_timeout {
+            Some(limit) => timeout(limit, connecting).await.ok_or(io::ErrorKind::TimedOut)??,
+            None => connecting.await?,
+        };
         stream.set_nodelay(true)?;
 
         let by = self.tls.current();

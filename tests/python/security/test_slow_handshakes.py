@@ -60,7 +60,7 @@ def master(request):
     if request.param == "tls":
         with Secured() as cluster:
             cluster.start()
-            yield cluster.first.port, ["--cacert", "ca.pem"]
+            yield cluster.first.port, ["--cacert", "ca.pem", "--cert", "root.pem", "--key", "root-key.pem"]
     else:
         with Cluster(1) as cluster:
             cluster.start_masters()
@@ -69,7 +69,7 @@ def master(request):
 
 def put(ports, flags):
     endpoints = ",".join(f"127.0.0.1:{port.server_address[1]}" for port in ports)
-    run(PROGRAM, "--endpoints", endpoints, *flags, "put", "key", "value")
+    run(PROGRAM, "--endpoints", endpoints, *flags, "kv", "put", "key", "value")
 
 
 @pytest.mark.parametrize("endpoints", [2, 3, 5])

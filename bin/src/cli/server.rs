@@ -26,6 +26,7 @@ use clap::Args;
 use futures::FutureExt as _;
 use quorate_core::types::NodeId;
 use quorate_maintenance::backups::Destination;
+use quorate_net::storage::{Disk, Identity};
 use serde_json::json;
 use std::path::{Path, PathBuf};
 
@@ -123,6 +124,10 @@ impl ServerArgs {
             return output::raw(settings.to_toml().as_bytes());
         }
 
+        if pod.is_none() && settings.join.is_empty() && layer.get("tls.directory").is_some() {
+            require_data(&*files)?;
+        }
+
         let differs = match &begun {
             Some(known) => known.compare(&files, &settings.members, &settings.token)?,
             None => None,
@@ -182,6 +187,23 @@ impl ServerArgs {
             cluster::run_master(node, &settings, files, stop).await
         })
     }
+}
+
+/// Credentials from `init` or `join` belong to a cluster that exists. If their master bootstrapped another one, clients would
+/// trust that empty cluster, and it would have no access control.
+fn require_data(files: &dyn Disk) -> Result<(), Failure> {
+    if !matches!(Identity::load(files), Ok(None)) {
+        return Ok(());
+    }
+
+    Err(Failure::refused(format!(
+        "{} has no data, but the credentials in tls.directory belong to an existing cluster",
+        files.location()
+    ))
+    .with_next(
+        "check data_dir; if the data is lost, see \"Replace a master\" in docs/operations/joining.md, or restore a backup \
+         if this was the only master",
+    ))
 }
 
 /// What the data directory knows about its cluster, if a master has started there before. The settings then need not name the members.

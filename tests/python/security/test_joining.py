@@ -205,6 +205,31 @@ def test_a_cluster_starts_after_all_its_certificates_have_expired(cluster):
     cluster("job submit --watch -- true")
 
 
+def test_the_first_master_rejoins_after_losing_its_data_and_never_starts_a_second_cluster(cluster):
+    token = cluster.init()["master"]
+    for machine in ("two", "three"):
+        cluster.join(token, machine)
+    cluster("kv put a kept")
+    cluster.stop("one")
+
+    data = pathlib.Path("one/server")
+    shutil.rmtree(data)
+    for prepare in (lambda: None, data.mkdir, (data / "lost+found").mkdir):
+        prepare()
+        for flag in ("--check", ""):
+            assert "has no data" in cluster.fails(f"server --config one/server.toml {flag}")
+    assert not files(data)
+
+    other = f"127.0.0.1:{cluster.ports['two']}"
+    cluster(f"member replace 1 --endpoints {other}")
+    settings = pathlib.Path("one/server.toml")
+    settings.write_text(f'join = "{other}"\n{settings.read_text()}')
+    cluster.spawn(PROGRAM, "server", "--config", settings)
+    cluster(f"member promote 1 --wait --endpoints {other}")
+
+    assert "kept" in cluster(f"kv get a --endpoints 127.0.0.1:{cluster.ports['one']}")
+
+
 def test_damaged_default_credentials_and_unknown_findings_are_reported(cluster):
     cluster.init()
     assert "authentication-off" in cluster.fails("doctor --ignore authentication-of")

@@ -29,6 +29,7 @@ use std::{
     io::{IsTerminal, Write},
     ops::Range,
     path::PathBuf,
+    sync::atomic::{AtomicU64, Ordering::Relaxed},
     time::Duration,
 };
 
@@ -194,14 +195,18 @@ fn ended_with(ended: ExitStatus, written: [anyhow::Result<()>; 2]) -> anyhow::Re
     Ok(ended)
 }
 
-/// Runs a job, and shows its progress on a terminal.
+/// Runs a job, and shows its progress: continuously on a terminal, and once a minute in a log.
 pub(super) fn with_progress(job: &Job) -> SearchResult {
     keep_panics();
     let live = std::io::stderr().is_terminal();
+    let logged_minutes = AtomicU64::new(0);
     let summary = search(job, |summary| {
+        let minutes = summary.wall.as_secs() / 60;
         if live {
             eprint!("\r{}\x1b[K", progress(summary, job));
             let _ = std::io::stderr().flush();
+        } else if logged_minutes.fetch_max(minutes, Relaxed) < minutes {
+            eprintln!("{}", progress(summary, job));
         }
     });
     let _ = std::panic::take_hook();

@@ -30,15 +30,16 @@ struct Entry {
     id: u64,
     /// Until when it is kept without an answer. The first answer ends that period.
     handshake_deadline: Instant,
+    /// See [`Channels::note_delay`].
+    late_since: Option<Instant>,
     /// The value of `uses` at its last look-up.
     used: u64,
 }
 
-/// The connection of a request stream, with the id and the deadline of its entry in the cache.
+/// The connection of a request stream, with the id of its entry in the cache.
 pub(crate) struct StreamConnection {
     pub(crate) channel: Connection,
     pub(crate) id: u64,
-    pub(crate) handshake_deadline: Instant,
 }
 
 impl fmt::Debug for Channels {
@@ -74,8 +75,8 @@ impl Channels {
 
     /// The connection for a request stream. Only a stream can wait for a slow handshake without delaying its callers.
     pub(crate) fn for_stream(&self, address: &str) -> Result<StreamConnection, String> {
-        let Entry { channel, id, handshake_deadline, .. } = self.entry(address, self.handshake)?;
-        Ok(StreamConnection { channel: self.credentials.connection(channel), id, handshake_deadline })
+        let Entry { channel, id, .. } = self.entry(address, self.handshake)?;
+        Ok(StreamConnection { channel: self.credentials.connection(channel), id })
     }
 
     fn entry(&self, address: &str, handshake: Duration) -> Result<Entry, String> {
@@ -96,7 +97,8 @@ impl Channels {
             }
         }
 
-        let entry = Entry { channel, id: uses, handshake_deadline: Instant::now() + handshake, used: uses };
+        let handshake_deadline = Instant::now() + handshake;
+        let entry = Entry { channel, id: uses, handshake_deadline, late_since: None, used: uses };
         cached.by_address.insert(address.to_owned(), entry.clone());
         Ok(entry)
     }
@@ -112,6 +114,15 @@ impl Channels {
             .by_address
             .get(address)
             .is_some_and(|entry| Instant::now() < entry.handshake_deadline)
+    }
+
+    /// Records that the server at this address is late. Returns how long ago it first was late without answering since.
+    pub(crate) fn note_delay(&self, address: &str, answered_at: Option<Instant>) -> Option<Duration> {
+        let mut cached = lock(&self.cached);
+        let late_since = &mut cached.by_address.get_mut(address)?.late_since;
+
+        late_since.take_if(|since| answered_at > Some(*since));
+        Some(late_since.get_or_insert_with(Instant::now).elapsed())
     }
 
     /// Records that the server has answered on this connection.

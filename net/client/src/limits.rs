@@ -28,9 +28,9 @@ pub const REFUSAL_BYTES: usize = 1_400;
 pub const CHANNELS: usize = 256;
 /// How long a client waits for a connection.
 pub const CLIENT_CONNECT: Duration = Duration::from_secs(1);
-/// How long a client with several endpoints keeps a new connection that a master has accepted but not yet answered. Its
-/// requests go to other masters after [`CLIENT_CONNECT`].
-pub(crate) const CLIENT_HANDSHAKE: Duration = Duration::from_secs(5);
+/// How long a client with several endpoints keeps a connection whose master is late: a new connection, or any connection of an
+/// executor. Its requests go to other masters in the meantime.
+pub(crate) const LATE_CONNECTION: Duration = Duration::from_secs(5);
 /// How often an executor or a worker asks for the members.
 pub const MEMBERS_PERIOD: Duration = Duration::from_secs(30);
 /// How long a client that ends waits for a master to end its session.

@@ -10,7 +10,7 @@ use crate::{
     dial::Channel,
     dial::Connection,
     errors::{refusal, status_of},
-    limits::{CLIENT_CLOSE, CLIENT_CONNECT},
+    limits::{CLIENT_CLOSE, CLIENT_CONNECT, LATE_CONNECTION},
     rt::{self, Duration, Instant, lock, timeout},
 };
 use quorate_base::limits::REQUEST_BYTES;
@@ -260,12 +260,22 @@ impl Inner {
         Ok(answer)
     }
 
-    /// Drops the connection to this master, so that the next request opens a new one. A handshake may finish first.
-    pub(super) fn forget_endpoint(&self, endpoint: &str) {
-        if self.channels.is_in_handshake(endpoint) {
-            return;
-        }
+    /// Records that this master is late, and returns whether to keep its connection nevertheless.
+    ///
+    /// The master may be overloaded, and a new handshake would add to its load. A client that needs the leader replaces an
+    /// established connection at once. A client that stays can use another master while it waits.
+    pub(super) fn keeps_late_connection(&self, endpoint: &str) -> bool {
+        let answered_at =
+            self.call_streams.answered_at(endpoint).max(self.request_streams.answered_at(endpoint));
+        let has_alternatives = lock(&self.endpoints).has_alternatives();
 
+        self.channels.is_in_handshake(endpoint)
+            || (has_alternatives
+                && self.channels.note_delay(endpoint, answered_at).is_some_and(|it| it < LATE_CONNECTION))
+    }
+
+    /// Drops the connection to this master, so that the next request opens a new one.
+    pub(super) fn forget_endpoint(&self, endpoint: &str) {
         self.channels.forget(endpoint);
         self.request_streams.forget(endpoint);
         self.call_streams.forget(endpoint);
@@ -313,7 +323,9 @@ impl Inner {
                     Some(Ok(done)) => return Ok(done),
                     Some(Err(failure)) => failure,
                     None => {
-                        self.forget_endpoint(&endpoint);
+                        if !self.keeps_late_connection(&endpoint) {
+                            self.forget_endpoint(&endpoint);
+                        }
                         Failure::NoAnswer
                     }
                 };

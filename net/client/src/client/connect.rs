@@ -9,7 +9,7 @@ use super::{
 use crate::{
     channels::Channels,
     dial::Credentials,
-    limits::{CLIENT_CLOSE, CLIENT_CONNECT, CLIENT_HANDSHAKE, HEARTBEAT_REOPEN, MEMBERS_PERIOD},
+    limits::{CLIENT_CLOSE, CLIENT_CONNECT, HEARTBEAT_REOPEN, LATE_CONNECTION, MEMBERS_PERIOD},
     rt::{self, AsyncMutex, Duration, Instant, lock, timeout},
 };
 use quorate_proto::{
@@ -80,7 +80,7 @@ impl Client {
     ) -> Result<Self, ClientError> {
         let seed = options.seed.unwrap_or_else(rt::random);
         // A single endpoint may be a load balancer. Only a new connection then leads away from a master that hangs.
-        let handshake = if endpoints.len() > 1 { CLIENT_HANDSHAKE } else { Duration::ZERO };
+        let handshake = if endpoints.len() > 1 { LATE_CONNECTION } else { Duration::ZERO };
         let endpoints = Mutex::new(Endpoints::new(endpoints, seed)?);
 
         let inner = Arc::new_cyclic(|me| Inner {
@@ -228,7 +228,8 @@ impl Inner {
         let began = Instant::now();
         let Some(answered) = timeout(limit, self.send(&endpoint, question)).await else {
             // A master that answers late is overloaded, and a new handshake would only add to its load.
-            if !self.call_streams.has_answered_since(&endpoint, began) {
+            let has_answered = self.call_streams.answered_at(&endpoint) > Some(began);
+            if !has_answered && !self.keeps_late_connection(&endpoint) {
                 self.forget_endpoint(&endpoint);
             }
             self.move_on(&endpoint, 0).await;

@@ -58,6 +58,11 @@ impl Endpoints {
         self.stays
     }
 
+    /// Whether another endpoint is as good as the one in use.
+    pub(crate) const fn has_alternatives(&self) -> bool {
+        self.stays && self.list.len() > 1
+    }
+
     /// The first endpoint of a client that stays, if it has had to leave that one.
     pub(crate) fn left_home(&self) -> Option<String> {
         let home = &self.list[self.start % self.list.len()];

@@ -3,6 +3,7 @@
 use super::{Inner, compat, retry::Failure};
 use crate::{
     channels::{Channels, StreamConnection},
+    dial::Connection,
     limits::{CALLS_RECHECK, CLIENT_CONNECT, REPLY_BYTES, STREAM_BATCH, STREAM_BATCH_BYTES, STREAM_SILENCE},
     rt::{self, Instant, JoinHandle, Notify, lock, oneshot, select, timeout},
 };
@@ -103,9 +104,9 @@ impl RequestStreams {
         })
     }
 
-    /// Whether an answer from this master has arrived since then, if only a late one.
-    pub(super) fn has_answered_since(&self, endpoint: &str, since: Instant) -> bool {
-        lock(&self.open).get(endpoint).is_some_and(|open| lock(&open.stream.state).answered_at > Some(since))
+    /// When the last answer from this master arrived, if only a late one.
+    pub(super) fn answered_at(&self, endpoint: &str) -> Option<Instant> {
+        lock(&self.open).get(endpoint).and_then(|open| lock(&open.stream.state).answered_at)
     }
 
     /// The stream to a master, opened if there is none. Fails if the address is not valid.
@@ -368,13 +369,24 @@ async fn carry(
     connection: StreamConnection,
     client: Weak<Inner>,
 ) {
-    let id = connection.id;
-    let status = match open(&stream, service, connection).await {
+    // If the master is late, the callers go to another one. The stream may remain for later requests.
+    let on_delay = |why| {
+        let late = Status::unavailable(why);
+        if stream.is_done() || !client.upgrade().is_some_and(|client| client.keeps_late_connection(&endpoint))
+        {
+            return Err(late);
+        }
+        stream.fail_requests(&late);
+        Ok(())
+    };
+
+    let StreamConnection { channel, id } = connection;
+    let status = match open(&stream, service, channel, on_delay).await {
         Ok(answers) => {
             if let Some(client) = client.upgrade() {
                 client.channels.note_answer(&endpoint, id);
             }
-            listen(&stream, answers, &client).await
+            listen(&stream, answers, &client, on_delay).await
         }
         Err(status) => status,
     };
@@ -389,13 +401,13 @@ async fn carry(
     stream.end(&status);
 }
 
-/// Waits until the master accepts the stream. Requests wait for at most [`CLIENT_CONNECT`], but a handshake may take longer.
+/// Waits until the master accepts the stream, or `on_delay` gives up.
 async fn open(
     stream: &Arc<RequestStream>,
     service: Service,
-    connection: StreamConnection,
+    channel: Connection,
+    on_delay: impl Fn(&'static str) -> Result<(), Status>,
 ) -> Result<Replies, Status> {
-    let StreamConnection { channel, handshake_deadline, .. } = connection;
     let batches = stream::unfold(Arc::clone(stream), |stream| async move {
         let batch = stream.next_batch().await?;
         Some((batch, stream))
@@ -418,15 +430,10 @@ async fn open(
     futures::pin_mut!(opening);
 
     loop {
-        if let Some(opened) = timeout(CLIENT_CONNECT, opening.as_mut()).await {
-            return opened;
+        match timeout(CLIENT_CONNECT, opening.as_mut()).await {
+            Some(opened) => return opened,
+            None => on_delay("connecting took too long")?,
         }
-
-        let late = Status::unavailable("connecting took too long");
-        if Instant::now() >= handshake_deadline {
-            return Err(late);
-        }
-        stream.fail_requests(&late);
     }
 }
 
@@ -443,7 +450,12 @@ fn without_tails(pb::ReplyBatch { replies, leader }: pb::ReplyBatch) -> v2::Repl
 }
 
 /// Hands answers to their callers, and watches for silence. Returns why the stream ends.
-async fn listen(stream: &RequestStream, mut answers: Replies, client: &Weak<Inner>) -> Status {
+async fn listen(
+    stream: &RequestStream,
+    mut answers: Replies,
+    client: &Weak<Inner>,
+    on_delay: impl Fn(&'static str) -> Result<(), Status>,
+) -> Status {
     let mut silence = Silence::default();
     let mut is_watching = true;
     // Checks periodically, which costs less than resetting a timer with each answer.
@@ -471,7 +483,11 @@ async fn listen(stream: &RequestStream, mut answers: Replies, client: &Weak<Inne
                 match silence.look(is_watching, Instant::now()) {
                     Silent::No => {}
                     Silent::Ask => stream.probe(),
-                    Silent::GiveUp => return Status::unavailable("the master is silent"),
+                    Silent::GiveUp => {
+                        if let Err(status) = on_delay("the master is silent") {
+                            return status;
+                        }
+                    }
                 }
                 continue;
             }

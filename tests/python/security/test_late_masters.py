@@ -1,15 +1,16 @@
-"""Clients of masters that accept a connection at once but answer late, as they do when a whole fleet reconnects."""
+"""Clients of masters that answer late, as they do when a whole fleet reconnects."""
 
 import contextlib
 import itertools
 import socket
 import socketserver
 import threading
+import time
 
 import pytest
 from cluster import Cluster
 from fixture import Secured
-from members import run
+from members import run, wait_until
 from programs import PROGRAM
 
 # Longer than a request waits for a connection, with or without TLS.
@@ -28,6 +29,8 @@ class SlowPort(socketserver.ThreadingTCPServer):
         self.delays = delays
         self.connections = 0
         self.closed = threading.Event()
+        # While a test holds this lock, no response is forwarded.
+        self.responses = threading.Lock()
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
     def __exit__(self, *_):
@@ -43,14 +46,15 @@ class Forwarder(socketserver.BaseRequestHandler):
             return
 
         with socket.create_connection(("127.0.0.1", self.server.target)) as master:
-            threading.Thread(target=forward, args=(master, self.request), daemon=True).start()
-            forward(self.request, master)
+            threading.Thread(target=forward, args=(master, self.request, self.server.responses), daemon=True).start()
+            forward(self.request, master, contextlib.nullcontext())
 
 
-def forward(source, target):
+def forward(source, target, gate):
     with contextlib.suppress(OSError):
         while data := source.recv(65536):
-            target.sendall(data)
+            with gate:
+                target.sendall(data)
         target.shutdown(socket.SHUT_WR)
 
 
@@ -67,9 +71,12 @@ def master(request):
             yield cluster.masters[0].port, []
 
 
+def addresses(ports):
+    return ",".join(f"127.0.0.1:{port.server_address[1]}" for port in ports)
+
+
 def put(ports, flags):
-    endpoints = ",".join(f"127.0.0.1:{port.server_address[1]}" for port in ports)
-    run(PROGRAM, "--endpoints", endpoints, *flags, "kv", "put", "key", "value")
+    run(PROGRAM, "--endpoints", addresses(ports), *flags, "kv", "put", "key", "value")
 
 
 @pytest.mark.parametrize("endpoints", [2, 3, 5])
@@ -88,3 +95,36 @@ def test_a_client_of_a_load_balancer_replaces_a_connection_that_hangs(master):
         put([port], flags)
 
         assert port.connections == 4
+
+
+@pytest.fixture
+def executor():
+    """A master's process, and two ports for it that are an executor's endpoints. The port in use comes first."""
+    with Cluster(1) as cluster:
+        cluster.start_masters()
+        ports = [cluster.enter_context(SlowPort(cluster.masters[0].port, itertools.repeat(0))) for _ in range(2)]
+        run(PROGRAM, "--endpoints", cluster.endpoints, "kv", "put", "key", "value")
+
+        agent = cluster.spawn(PROGRAM, "agent", "--endpoints", addresses(ports), "--data-dir", cluster.place / "agent")
+        agent.says("registered")
+        yield cluster.masters[0].running, sorted(ports, key=lambda port: -port.connections)
+
+
+def test_an_executor_keeps_its_connections_while_all_masters_are_late(executor):
+    _, ports = executor
+    with ports[0].responses, ports[1].responses:
+        wait_until("a move to the other master", lambda: ports[1].connections)
+        # After 1 s, the executor returns to the first master.
+        time.sleep(1.5)
+
+    assert [port.connections for port in ports] == [1, 1]
+
+
+def test_an_executor_keeps_its_lease_when_its_master_hangs(executor):
+    master, ports = executor
+    with ports[0].responses:
+        # Longer than a lease and its grace period.
+        time.sleep(8)
+
+    assert master.output().count("an executor registered") == 1
+    assert "a lease ran out" not in master.output()

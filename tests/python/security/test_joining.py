@@ -5,13 +5,14 @@ import pathlib
 import re
 import shutil
 import subprocess
+import sys
 import time
 
 import pytest
 from cryptography import x509
 from joined import Joined
 from members import run, wait_until
-from programs import DOCS, PROGRAM
+from programs import DOCS, PROGRAM, ROOT
 
 PREFIX = "quorate-join-1."
 
@@ -228,6 +229,41 @@ def test_the_first_master_rejoins_after_losing_its_data_and_never_starts_a_secon
     cluster(f"member promote 1 --wait --endpoints {other}")
 
     assert "kept" in cluster(f"kv get a --endpoints 127.0.0.1:{cluster.ports['one']}")
+
+
+def test_a_task_logs_in_as_the_manual_says_before_and_after_a_rotation(cluster):
+    token = cluster.init()["executor"]
+    # With a short lifetime, nodes notice a rotation sooner. A master reads it when it starts.
+    cluster("ca lifetime 1m")
+    cluster.stop("one")
+    cluster.init()
+    cluster.join(token, "executor")
+
+    section = (DOCS / "operations/security.md").read_text().partition("### Credentials for tasks")[2]
+    script, job = re.findall(r"```\w+\n(.*?)```", section, re.DOTALL)[:2]
+
+    pathlib.Path("password.txt").write_text("correct-horse\n")
+    shutil.copy("one/admin/ca.pem", "ca.pem")
+    run("bash", "-e", "-c", f"PATH={PROGRAM.parent}:$PATH\n{script}", stdin="correct-horse\n")
+
+    for old, new in {
+        '"python"': f'"env", "PYTHONPATH={ROOT / "net/python"}", "{sys.executable}"',
+        "/srv/vector_store": ROOT / "net/python/examples/vector_store",
+        "10.0.0.1:7701,10.0.0.2:7701,10.0.0.3:7701": f"127.0.0.1:{cluster.ports['one']}",
+        "/mnt/shared": cluster.place,
+    }.items():
+        job = job.replace(old, str(new))
+    pathlib.Path("writer.toml").write_text(job)
+
+    def writers():
+        return set(re.findall(r"writer-\d+", cluster("participant list")))
+
+    cluster("job apply writer.toml")
+    first = wait_until("the writer joins", writers)
+
+    cluster("ca rotate --wait 100s")
+    cluster("kv put secrets/ca -", stdin=pathlib.Path("one/admin/ca.pem").read_text())
+    wait_until("a restarted writer joins", lambda: writers() - first)
 
 
 def test_damaged_default_credentials_and_unknown_findings_are_reported(cluster):

@@ -5,6 +5,7 @@ import logging
 import os
 import pathlib
 import signal
+import ssl
 import sys
 
 import query_node
@@ -23,6 +24,8 @@ def arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.ArgumentDefaultsHelpFormatter)
     parser.add_argument("role", choices=["proxy", "writer", "query-node", "compactor", "import", "repair"])
     parser.add_argument("--endpoints", default=DEV_MASTERS, help="the masters, with commas between them")
+    parser.add_argument("--cacert", help="the file with the CA's certificate, if the masters use TLS")
+    parser.add_argument("--user", help="logs in as this user, with the password in QUORATE_PASSWORD")
     parser.add_argument("--directory", type=pathlib.Path, default="vectors", help="for row logs and segments")
     parser.add_argument("--collection", default="photos", help="of a proxy, an import or a repair")
     parser.add_argument("--listen", default="127.0.0.1:0", help="where others reach this process; port 0 = any")
@@ -37,6 +40,19 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--former-id", type=int, help="to repair a collection that was created again: its earlier id")
     parser.add_argument("--keep-garbage", type=float, default=86_400, help="in seconds: a backup is good for so long")
     return parser.parse_args()
+
+
+def connect(flags: argparse.Namespace) -> quorate.Client:
+    if flags.user and "QUORATE_PASSWORD" not in os.environ:
+        raise ValueError("--user needs a password: set QUORATE_PASSWORD")
+
+    try:
+        tls = ssl.create_default_context(cafile=flags.cacert) if flags.cacert else None
+    except OSError as error:
+        raise ValueError(f"--cacert {flags.cacert} is not a readable certificate in PEM format: {error}") from error
+
+    login = (flags.user, os.environ["QUORATE_PASSWORD"]) if flags.user else None
+    return quorate.Client(flags.endpoints, tls=tls, login=login)
 
 
 def main(flags: argparse.Namespace, client: quorate.Client) -> None:
@@ -68,7 +84,7 @@ if __name__ == "__main__":
     signal.signal(signal.SIGTERM, signal.default_int_handler)
 
     try:
-        with quorate.Client(given.endpoints) as masters:
+        with connect(given) as masters:
             main(given, masters)
     except (quorate.Error, OSError, ValueError) as error:
         sys.exit(f"error: {error}")

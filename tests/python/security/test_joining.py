@@ -239,7 +239,7 @@ def test_a_task_logs_in_as_the_manual_says_before_and_after_a_rotation(cluster):
     cluster.init()
     cluster.join(token, "executor")
 
-    section = (DOCS / "operations/security.md").read_text().partition("### Credentials for tasks")[2]
+    section = (DOCS / "operations/joining.md").read_text().partition("## Credentials for tasks")[2]
     script, job = re.findall(r"```\w+\n(.*?)```", section, re.DOTALL)[:2]
 
     pathlib.Path("password.txt").write_text("correct-horse\n")

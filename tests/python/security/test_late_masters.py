@@ -101,13 +101,20 @@ def test_a_client_of_a_load_balancer_replaces_a_connection_that_hangs(master):
 def executor():
     """A master's process, and two ports for it that are an executor's endpoints. The port in use comes first."""
     with Cluster(1) as cluster:
-        cluster.start_masters()
-        ports = [cluster.enter_context(SlowPort(cluster.masters[0].port, itertools.repeat(0))) for _ in range(2)]
-        run(PROGRAM, "--endpoints", cluster.endpoints, "kv", "put", "key", "value")
+        master = cluster.masters[0]
+        ports = [cluster.enter_context(SlowPort(master.port, itertools.repeat(0))) for _ in range(2)]
+
+        # The executor would fall back on the master's own address if it learned that from the member list.
+        members = f"1=127.0.0.1:{master.peer_port}/{addresses(ports[:1])}"
+        running = cluster.spawn(
+            *(PROGRAM, "server", "--node", 1, "--members", members, "--listen-client", master.client),
+            *("--data-dir", cluster.place / "master"),
+        )
+        run(PROGRAM, "--endpoints", master.client, "kv", "put", "key", "value")
 
         agent = cluster.spawn(PROGRAM, "agent", "--endpoints", addresses(ports), "--data-dir", cluster.place / "agent")
         agent.says("registered")
-        yield cluster.masters[0].running, sorted(ports, key=lambda port: -port.connections)
+        yield running, sorted(ports, key=lambda port: -port.connections)
 
 
 def test_an_executor_keeps_its_connections_while_all_masters_are_late(executor):

@@ -15,7 +15,7 @@ from functools import partial
 
 import valgrind
 from cluster import Cluster, Master
-from fleet import Fleet
+from heartbeats import Fleet
 from loads import bench_at
 from members import Member, Running, wait_until
 from programs import PROGRAM, TARGET

@@ -133,5 +133,6 @@ def test_an_executor_keeps_its_lease_when_its_master_hangs(executor):
         # Longer than a lease and its grace period.
         time.sleep(8)
 
+    assert ports[1].connections
     assert master.output().count("an executor registered") == 1
     assert "a lease ran out" not in master.output()

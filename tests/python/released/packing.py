@@ -8,8 +8,9 @@ from members import run
 from programs import ROOT
 
 ARCHIVES = ROOT / "tests/released"
-# The archives that make_level.py, make_takeover.py, make_load.py and make_outputs.py wrote.
-LEVELS = ["level-10"]
+# The archives that the `make_*.py` scripts wrote.
+LEVELS = ["level-10", "level-11"]
+INITS = ["init-0.5.0"]
 TAKEOVERS = ["takeover-0.3.0", "takeover-0.4.0"]
 LOADS = ["load-0.3.0", "load-0.4.0"]
 OUTPUTS = ["outputs-0.4.0"]

@@ -5,7 +5,7 @@ import time
 
 import pytest
 from archive import ENDPOINT, MEMBERS, Archive, eventually, missing
-from packing import ARCHIVES, LEVELS, LOADS, OUTPUTS, TAKEOVERS
+from packing import ARCHIVES, INITS, LEVELS, LOADS, OUTPUTS, TAKEOVERS
 
 # The archives that tests/released/make wrote.
 MADE = range(1, 7)
@@ -44,7 +44,7 @@ with_value_files = pytest.mark.parametrize("archive", ["level-9", "level-10-0.4.
 
 
 def test_each_archive_has_its_tests():
-    tested = {*(f"level-{level}" for level in MADE), *COMMANDS, *LEVELS, *TAKEOVERS, *LOADS, *OUTPUTS}
+    tested = {*(f"level-{level}" for level in MADE), *COMMANDS, *LEVELS, *INITS, *TAKEOVERS, *LOADS, *OUTPUTS}
     assert {file.name for file in ARCHIVES.glob("*.tar.xz")} == {f"{name}.tar.xz" for name in tested}
 
 

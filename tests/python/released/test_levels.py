@@ -1,4 +1,4 @@
-"""The archive that make_level.py wrote opens whole, and its service and its vector store go on."""
+"""Each archive that make_level.py wrote opens whole, and its jobs and its vector store continue."""
 
 import json
 
@@ -8,7 +8,9 @@ from example_store import ExampleStore
 from packing import LEVELS, ArchivedMaster
 
 # A restore frees the tasks, and seals the segments.
-CHANGED_BY_RESTORE = {"job list", "job events web", "segment list", "query-node list"}
+CHANGED_BY_RESTORE = {"job list", "job events web", "segment list", "query-node list", "volume list"}
+
+from_level_11 = pytest.mark.parametrize("archive", LEVELS[1:], indirect=True)
 
 
 @pytest.fixture(params=LEVELS)
@@ -52,3 +54,37 @@ def test_it_is_restored_and_its_service_keeps_its_options(archive):
     archive.ask("job", "rollback", "web")
     archive.start("spot", "agent", "--name", "spot", "--endpoints", ENDPOINT, "--labels", "spot=yes")
     eventually("the earlier version shuns it", lambda: "!spot" in str(archive.ask("job", "show", "web")["waiting"]))
+
+
+@from_level_11
+def test_its_executor_reports_its_result_and_keeps_its_volume(archive):
+    archive.master("master-1")
+    archive.start("kept", "agent", "--name", "kept", "--endpoints", ENDPOINT, "--slots", "8")
+
+    # Without the recorded result, the job would fail as interrupted.
+    eventually("the job has ended", lambda: archive.ask("job", "show", "once")["state"] != "running")
+    assert archive.ask("job", "show", "once")["state"] == "finished"
+
+    logs = ("--endpoints", ENDPOINT, "job", "logs", "store")
+    eventually("the second start on the volume", lambda: archive.run(*logs, check=False) == "started\nstarted\n")
+
+    def versions():
+        return [task["version"] for task in archive.ask("job", "show", "tried")["task_list"]]
+
+    # The canary has restarted, so the promotion is refused until it has been healthy for long enough.
+    assert versions() == [2, 1]
+    eventually("the promotion", lambda: archive.run("--endpoints", ENDPOINT, "job", "promote", "tried", check=False))
+    eventually("the rest of the update", lambda: versions() == [2, 2])
+
+
+@from_level_11
+def test_its_session_tells_a_retry_from_a_different_request(archive):
+    archive.master("master-1")
+    request, response = archive.said["put"]["request"], archive.said["put"]["response"]
+
+    def put(**changes):
+        status, text = ArchivedMaster().request("/v1/key-value-store/put", json.dumps(request | changes))
+        return status, json.loads(text)
+
+    assert put() == (200, response)
+    assert "request_id.sequence is 1" in put(value="")[1]["message"]

@@ -40,8 +40,8 @@ mod users;
 mod validate;
 
 pub(crate) use catalog::row_bytes;
-pub use definition::applied_definition;
-pub(crate) use definition::{definition_level, needs_identity, needs_job_actions};
+pub use definition::{applied_definition, definition_level};
+pub(crate) use definition::{needs_identity, needs_job_actions};
 pub use field::is_volume_name;
 pub(crate) use options::default_update;
 pub(crate) use options::pattern;

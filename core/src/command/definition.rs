@@ -45,7 +45,8 @@ pub fn applied_definition(
 }
 
 /// The feature level that a job with this specification and this tail needs, if it needs `quorate.v2`.
-pub(crate) fn definition_level(
+#[must_use]
+pub fn definition_level(
     specification: Option<&pb::JobSpecification>,
     tail: Option<&v2::JobDefinition>,
 ) -> u32 {

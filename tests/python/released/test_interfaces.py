@@ -1,8 +1,12 @@
 """What programs and scripts were written against: the .proto files and the command line of the last release."""
 
+import pathlib
 import re
+import shutil
+import signal
 
 import pytest
+from fleet import reload, started
 from members import run
 from programs import PROGRAM, RELEASED, RELEASED_SOURCES, ROOT, TOOLS
 
@@ -75,3 +79,46 @@ def test_the_proto_files_only_grow():
 
 def test_the_released_program_and_this_one_work_together():
     run(ROOT / "tests/released/together", RELEASED, PROGRAM, RELEASED_LEVEL, seconds=600)
+
+
+@pytest.mark.parametrize(
+    "options",
+    [
+        {"volumes": ["data"]},
+        {"volumes": ["data"], "disconnect": {"replace_after": "1h"}},
+        {"readiness": {"command": "true"}},
+        {"update": {"canaries": 1}},
+    ],
+)
+def test_the_released_command_line_cannot_remove_options_that_it_does_not_know(options):
+    with started() as fleet:
+        service = {"type": "service", "command": "true", "tasks": 2}
+        fleet.apply("", id="new", **service, **options)
+        fleet.apply("", id="old", **service, disconnect={"replace_after": "1h"})
+        before = fleet("job export new")
+
+        def scale(job):
+            return run(RELEASED, "--endpoints", fleet.endpoints, "job", "scale", job, 3, check=False)
+
+        assert "use version 0.5.0 or later" in scale("new").stderr
+        assert fleet("job export new") == before
+        assert scale("old").returncode == 0
+        assert "tasks = 3" in fleet("job export old")
+
+
+def test_an_executor_reloads_into_a_newer_program_but_not_into_an_older_one():
+    def install(program):
+        shutil.copy(program, "installed.new")
+        pathlib.Path("installed.new").replace("installed")
+
+    with started() as fleet:
+        install(RELEASED)
+        executor = fleet.spawn(fleet.place / "installed", "--endpoints", fleet.endpoints, "agent", "--data-dir", "a")
+        executor.says("registered")
+
+        install(PROGRAM)
+        reload(executor)
+
+        install(RELEASED)
+        executor.process.send_signal(signal.SIGURG)
+        executor.says("it is an older version")

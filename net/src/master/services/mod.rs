@@ -20,6 +20,7 @@ mod link;
 mod logins;
 mod logs;
 mod metrics;
+mod older_clients;
 mod operations;
 mod overview;
 mod participants;

@@ -1,6 +1,6 @@
 //! Takes many requests over one stream: a batch is passed to the driver at once, and replies that are ready are sent back together.
 
-use super::{Api, BoxStream, unknown_fields};
+use super::{Api, BoxStream, older_clients, unknown_fields};
 use crate::{
     errors::refusal,
     master::{
@@ -44,7 +44,7 @@ impl Requests for Api {
             batch
         });
 
-        let replies = api.serve_stream(batches.boxed());
+        let replies = api.serve_stream(batches.boxed(), false);
         let without_tails = |v2::ReplyBatch { replies, leader, .. }| pb::ReplyBatch { replies, leader };
         Ok(Response::new(replies.map_ok(without_tails).boxed()))
     }
@@ -58,7 +58,9 @@ impl Calls for Api {
         &self,
         request: Request<Streaming<v2::RequestBatch>>,
     ) -> Result<Response<Self::ExchangeStream>, Status> {
-        Ok(Response::new(self.of(&request).serve_stream(request.into_inner().boxed()).boxed()))
+        let api = self.of(&request);
+        let drops_new_options = older_clients::drops_new_options(request.metadata());
+        Ok(Response::new(api.serve_stream(request.into_inner().boxed(), drops_new_options).boxed()))
     }
 }
 
@@ -67,10 +69,12 @@ impl Api {
     fn serve_stream(
         self,
         batches: BoxStream<v2::RequestBatch>,
+        drops_new_options: bool,
     ) -> impl Stream<Item = Result<v2::ReplyBatch, Status>> {
         let (answers, queue) = mpsc::unbounded_channel();
         let open = Arc::new(OpenRequests {
             api: self,
+            drops_new_options,
             keys: Mutex::default(),
             permits: Semaphore::new(STREAM_REQUESTS),
             here: AtomicBool::new(false),
@@ -140,6 +144,8 @@ impl Numbered {
 #[derive(Debug)]
 struct OpenRequests {
     api: Api,
+    /// Whether the client is one of the [`older_clients`].
+    drops_new_options: bool,
     /// The requests that await a reply, each with the time at which it was passed to the driver.
     keys: Mutex<BTreeMap<RequestKey, Instant>>,
     /// One permit for each request that may still begin. A request's permit returns when its reply is sent.
@@ -207,7 +213,14 @@ async fn receive(
                     return;
                 }
             }
-            open.take_in_turn(request, &answers);
+
+            if open.drops_new_options
+                && let Err(refused) = open.api.protect_new_options(&request.request).await
+            {
+                open.take(request, Err(refused), &answers);
+            } else {
+                open.take_in_turn(request, &answers);
+            }
         }
     };
 

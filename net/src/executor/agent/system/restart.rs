@@ -25,6 +25,8 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// Of all that is handed over, and of the guards' protocol. It changes only if an older or a newer program could not go on.
 pub(super) const FORMAT: u32 = 1;
+/// The term that holds a program's feature level. It is the only one that may change, and it may only rise.
+pub(super) const LEVEL: &str = "feature level";
 /// How long the next program may take to name its terms.
 const CHECK: Duration = Duration::from_secs(30);
 
@@ -146,13 +148,15 @@ impl Restarter {
 
         let next: Map<String, Value> =
             serde_json::from_slice(&output.stdout).map_err(|error| failed(&error))?;
-        match self
-            .terms
-            .as_object()
-            .into_iter()
-            .flatten()
-            .find(|(name, value)| next.get(*name) != Some(value))
-        {
+        // The masters would keep placing tasks here whose options the older program ignores.
+        if next.get(LEVEL).and_then(Value::as_u64) < self.terms[LEVEL].as_u64() {
+            return Err(failed(
+                &"it is an older version: for that, drain the executor, stop it and start it",
+            ));
+        }
+
+        let terms = self.terms.as_object().into_iter().flatten();
+        match terms.filter(|(name, _)| *name != LEVEL).find(|(name, value)| next.get(*name) != Some(value)) {
             Some((name, _)) => {
                 Err(format!("{name} has changed: for that, drain the executor, stop it and start it"))
             }

@@ -302,6 +302,7 @@ fn check_files(slots: u32) {
 fn terms(AgentRuntimeConfig { agent, listen, data, .. }: &AgentRuntimeConfig, host: &HostConfig) -> Value {
     json!({
         "the format of its handover": restart::FORMAT,
+        (restart::LEVEL): quorate_core::level::SHIPPED_LEVEL,
         "name": agent.name,
         "listen or advertise": [listen.to_string(), agent.address],
         "data_dir": data.to_string_lossy(),

@@ -5,7 +5,7 @@ use crate::{
     config::values::{milliseconds, parse_period},
     connect::client_options,
     failure::Failure,
-    output::{Format, time},
+    output::{self, Format, time},
 };
 use clap::Subcommand;
 use quorate_proto::{
@@ -19,6 +19,9 @@ use tokio::time::{Instant, sleep};
 const POLL: Duration = Duration::from_millis(500);
 /// Maximum number of nodes that a message names.
 const NAMED_NODES: usize = 10;
+
+const OUTDATED_COPIES: &str = "note: a rotation does not update copies of ca.pem, such as those of tasks and of users with \
+    passwords; replace them when it has finished, or their new connections will fail";
 
 const EXAMPLES: &str = "\
 These commands are for a cluster that `quorate init` created. For certificates that you manage yourself, see `quorate certs`.
@@ -64,6 +67,7 @@ impl CaCommand {
             Self::Rotate { wait } => {
                 let request = v2::RotateAuthorityRequest::default();
                 cluster.enrollment(|mut it| async move { it.rotate_authority(request).await }).await?;
+                output::note(OUTDATED_COPIES);
                 follow_rotation(shared, wait).await?
             }
         };

@@ -292,6 +292,12 @@ impl RestoreArgs {
         Ok(layer)
     }
 
+    /// The cluster token of the settings, which a flag may have replaced for the new cluster.
+    fn configured_token(&self) -> Result<String, Failure> {
+        let layer = config::gather::<ServerRole>(self.config.as_deref(), Layer::default())?;
+        Ok(layer.get("cluster_token").map(|it| it.text.clone()).unwrap_or_default())
+    }
+
     fn run(self, format: Format, timeout: Duration) -> Result<(), Failure> {
         let layer = self.layer()?;
         let members = layer.read("members", Default::default(), parse_members)?;
@@ -320,7 +326,8 @@ impl RestoreArgs {
 
         let keys = saved.state.sizes().2;
         let from = saved.header.identity.cluster;
-        let members = if is_meant { members } else { newest_members(members, &saved, node, &token) };
+        let tokens = [token.clone(), self.configured_token()?, String::new()];
+        let members = if is_meant { members } else { newest_members(members, &saved, node, &tokens) };
         require_member(&layer, &members, node)?;
 
         let options = RestoreOptions {
@@ -397,8 +404,8 @@ fn require_member(layer: &Layer, members: &Members, node: NodeId) -> Result<(), 
 }
 
 /// The voters of a backup, if the settings have the old cluster's founders, name a master that it has removed, or lack this one.
-/// Otherwise those of the settings.
-fn newest_members(configured: Members, saved: &Saved, node: NodeId, token: &str) -> Members {
+/// Otherwise those of the settings. `tokens` are the cluster tokens that the old cluster may have had.
+fn newest_members(configured: Members, saved: &Saved, node: NodeId, tokens: &[String]) -> Members {
     let records = saved.state.members().into_iter().flat_map(|members| members.iter());
     let voters: Members = records
         .filter(|(_, it)| it.part() == pb::MemberPart::Voter)
@@ -410,7 +417,8 @@ fn newest_members(configured: Members, saved: &Saved, node: NodeId, token: &str)
         return configured;
     }
 
-    let are_founders = identity::cluster_id(&configured, token) == saved.header.identity.cluster;
+    let are_founders =
+        tokens.iter().any(|token| identity::cluster_id(&configured, token) == saved.header.identity.cluster);
 
     // The id of a cluster that was itself restored does not follow from its founders.
     let removed = saved.state.members().map(|members| members.record().former).unwrap_or_default();

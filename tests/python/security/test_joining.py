@@ -1,6 +1,7 @@
 """`quorate init` and `quorate join`: tokens, interruptions, renewals and the rotation of the CA."""
 
 import base64
+import json
 import pathlib
 import re
 import shutil
@@ -171,7 +172,7 @@ def test_a_rotation_replaces_every_certificate_and_restarts_no_task(cluster):
 def test_an_admin_who_has_seen_only_the_beginning_of_a_rotation_gets_a_new_certificate(cluster):
     cluster.init()
     cluster(f"join {cluster.token('admin')} --dir away --name away")
-    cluster("ca rotate")
+    assert "copies of ca.pem" in cluster.tries("ca rotate").stderr
     wait_until("the admin trusts both CAs", lambda: "admin:away" not in cluster("ca status --credentials away/admin"))
 
     # The master notices the rotation when it starts.
@@ -287,3 +288,16 @@ def test_damaged_default_credentials_and_unknown_findings_are_reported(cluster):
         check=False,
     )
     assert done.stderr.count(f"your credentials are not used: {own}") == 1
+
+
+@pytest.mark.parametrize("new_token", ["", "--cluster-token second"])
+def test_a_restore_in_place_puts_all_masters_into_one_cluster(cluster, new_token):
+    cluster.join(cluster.init()["master"], "two")
+    cluster("snapshot save backup")
+    cluster.stop()
+
+    def restore(machine):
+        shutil.rmtree(f"{machine}/server")
+        return json.loads(cluster(f"-o json snapshot restore backup --config {machine}/server.toml {new_token}"))
+
+    assert restore("one")["cluster"] == restore("two")["cluster"]

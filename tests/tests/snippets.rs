@@ -3,12 +3,13 @@
 use std::{fs, path::Path};
 
 const PAGES: [&str; 3] = ["README.md", "docs/guides/applications.md", "docs/guides/libraries.md"];
-const SOURCES: [&str; 9] = [
+const SOURCES: [&str; 10] = [
     "bin/examples/counters.rs",
     "bin/examples/shard-manager/src/lib.rs",
     "bin/examples/shard-manager/src/main.rs",
     "bin/examples/shard-manager/tests/cluster.rs",
     "bin/examples/shard-manager/tests/simulation.rs",
+    "net/client/src/client/connect.rs",
     "net/client/src/client/query_node.rs",
     "net/client/src/lib.rs",
     "net/src/test_cluster/mod.rs",

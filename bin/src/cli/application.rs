@@ -110,6 +110,12 @@ fn status_json(status: &v2::ApplicationStatus) -> Value {
     })
 }
 
+/// Whether all masters that the leader has heard from have a newer version than the cluster.
+fn awaits_silent_member(status: &v2::ApplicationStatus) -> bool {
+    let versions = status.masters.iter().map(|master| master.application.as_ref().map(|it| it.version));
+    versions.min().flatten() > status.running.as_ref().map(|it| it.version)
+}
+
 fn print_status(status: &v2::ApplicationStatus, format: Format) -> Result<(), Failure> {
     if format == Format::Json {
         return output::json(&status_json(status));
@@ -121,6 +127,10 @@ fn print_status(status: &v2::ApplicationStatus, format: Format) -> Result<(), Fa
     )];
     if !status.upgrade_failure.is_empty() {
         lines.push(format!("the next version cannot start: {}", status.upgrade_failure));
+    } else if awaits_silent_member(status) {
+        lines.push(
+            "the next version waits until all members have answered: see `quorate member list`".to_owned(),
+        );
     }
     lines.extend(status.failing.iter().map(|it| format!("the event {} fails: {}", it.key, it.failure)));
     lines.iter().try_for_each(|line| output::line(&output::harmless(line)))?;

@@ -23,6 +23,8 @@ pub struct Evidence {
     pub ticks: Answer<v2::TickStatus>,
     /// The sources of all migrations.
     pub sources: Answer<Vec<pb::SourceStatus>>,
+    /// Whether all masters have a version of the application that has failed the leader's trial.
+    pub application_cannot_start: bool,
 }
 
 /// What is known about one master.

@@ -81,11 +81,12 @@ fn cluster(findings: &mut Findings, evidence: &Evidence, state: &State, request:
         );
     }
 
-    if !state.application_status().failing.is_empty() {
+    if evidence.application_cannot_start || !state.application_status().failing.is_empty() {
         findings.critical(
             "application-event-failing",
             "",
-            "the application cannot handle some of its timers or expired leases".to_owned(),
+            "the application cannot handle some of its events, such as a timer or the start of a version"
+                .to_owned(),
             "run `quorate application status`, and deploy a version of the application that handles them",
         );
     }

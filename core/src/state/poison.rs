@@ -21,11 +21,15 @@ pub(crate) fn naming_panics<T>(entry: &Entry, apply: impl FnOnce() -> T) -> T {
     catch_unwind(AssertUnwindSafe(apply)).unwrap_or_else(|panic| {
         let text = panic.downcast_ref::<String>().map(String::as_str);
         let text = text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("no message");
+        let kind = command_kind(entry);
+        let advice = match kind.contains("Application") {
+            true => "fix the application, or return to its previous program; as a last resort,",
+            false => "this is a bug: if every master crashes at this entry,",
+        };
         panic!(
-            "applying entry {index} ({kind}) panicked: {text}; this is a bug: if every master crashes at this entry, \
+            "applying entry {index} ({kind}) panicked: {text}; {advice} \
              `quorate recover --before {index}` drops it; see \"A poison entry\" in docs/operations/recovery.md",
             index = entry.index,
-            kind = command_kind(entry),
         )
     })
 }

@@ -3,7 +3,7 @@
 import pkgutil
 
 from .client import Client, Patience
-from .errors import Code, Error, LeaseLost, NotServed, Refused, Unavailable
+from .errors import Code, Error, LeaseLost, NotServed, Refused, Rejected, Unavailable
 from .messages import Message
 from .participant import Participant, Role
 from .proxy import Proxy
@@ -30,6 +30,7 @@ __all__ = [
     "QueryNode",
     "Reader",
     "Refused",
+    "Rejected",
     "Role",
     "Routes",
     "Unavailable",

@@ -9,7 +9,7 @@ import threading
 from collections.abc import Iterator
 
 from . import limits
-from .errors import Code, Refused
+from .errors import Code, Refused, Rejected
 from .forks import PerProcess, current_process
 from .messages import Message
 
@@ -153,6 +153,9 @@ def _error_of(response: http.client.HTTPResponse) -> Exception:
 
 
 def _error(error: Message) -> Exception:
+    if "rejection" in error:
+        return Rejected(error["rejection"])
+
     reason = error.get("reason", "").removeprefix("REFUSAL_CODE_")
     code = Code.__members__.get(reason) or GRPC_CODES.get(error.get("code", 0))
     message = error.get("message", str(error))

@@ -1,6 +1,8 @@
 """What a call can end in."""
 
 import enum
+import json
+from typing import Any
 
 
 class Code(enum.Enum):
@@ -33,6 +35,16 @@ class Refused(Error):
 
     def __str__(self) -> str:
         return f"{self.code.name}: {self.message}"
+
+
+class Rejected(Refused):
+    """The cluster's application has declined a command or a query. `rejection` is the value that it gave."""
+
+    def __init__(self, rejection: Any) -> None:
+        super().__init__(Code.PRECONDITION, f"the application rejected the request: {json.dumps(rejection)}")
+        self.rejection = rejection
+        # Pickle passes these to the constructor.
+        self.args = (rejection,)
 
 
 class Unavailable(Error):

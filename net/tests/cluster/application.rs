@@ -11,6 +11,9 @@ use quorate_net::{
 use quorate_proto::{message, v1::RefusalCode, v2};
 use serde::{Deserialize, Serialize};
 
+/// The version that panics at every event.
+const FAULTY: u32 = 3;
+
 struct Tally<const VERSION: u32>;
 
 #[derive(Serialize, Deserialize)]
@@ -72,6 +75,7 @@ impl<const VERSION: u32> Application for Tally<VERSION> {
 
     fn on_event(_: &mut Transaction<'_, Self>, event: Event<()>) {
         assert_ne!(event, Event::Timer(()), "on purpose");
+        assert_ne!(VERSION, FAULTY, "on purpose");
     }
 
     fn first_version(command: &Command) -> u32 {
@@ -194,4 +198,15 @@ async fn an_event_that_panics_is_postponed_and_shown() {
         "{status:?}"
     );
     assert_eq!(client.command::<Tally<1>>(&Command::Add { amount: 1 }).await, Ok(1));
+}
+
+#[cfg_attr(madsim, madsim::test)]
+#[cfg_attr(not(madsim), tokio::test)]
+async fn a_version_that_cannot_start_is_a_finding() {
+    let cluster = TestCluster::builder(1).application::<Tally<FAULTY>>().start().await.unwrap();
+    let client = cluster.client();
+    await_status(&client, |status| status.upgrade_failure.contains("on purpose")).await;
+
+    let findings = client.examine(v2::ExamineRequest::default()).await.unwrap().findings;
+    assert!(findings.iter().any(|it| it.kind == "application-event-failing"), "{findings:?}");
 }

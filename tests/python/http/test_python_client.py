@@ -4,6 +4,7 @@ import concurrent.futures
 import contextlib
 import decimal
 import itertools
+import pickle
 import signal
 import ssl
 import sys
@@ -15,7 +16,7 @@ import pytest
 import quorate
 from cluster import Cluster, Master
 from members import SOON, run, wait_until
-from programs import PROGRAM, ROOT
+from programs import EXAMPLES, PROGRAM, ROOT
 from quorate import Code
 from relay import Relay
 from serving import PATIENT, serving
@@ -279,3 +280,15 @@ def test_a_text_in_the_place_of_bytes_is_sent_as_utf_8(alone):
     # Both are valid base64 as well.
     alone.client.call("v1/key-value-store/put", key="tint", value="blue")
     assert alone.client.call("v1/key-value-store/get", key=b"tint")["item"]["value"] == b"blue"
+
+
+def test_a_rejection_by_an_application_is_a_refusal_with_its_value():
+    with Cluster(1, program=EXAMPLES / "counters") as cluster:
+        cluster.start_masters()
+        with quorate.Client(cluster.endpoints, patience=PATIENT) as client:
+            assert client.call("v2/application/call", command="a") == {"reply": 1}
+
+            with pytest.raises(quorate.Rejected) as caught:
+                client.call("v2/application/query", query="b")
+
+    assert pickle.loads(pickle.dumps(caught.value)).rejection == "there is no counter b"

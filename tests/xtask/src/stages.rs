@@ -94,7 +94,7 @@ pub(crate) static STAGES: [Stage; 49] = [
     Stage { tier: CI, about: "leaders on Quorate and on etcd, in Rust and Python; external mode",
         step: Step { name: "election", load: Waits, needs: ALONE, after: &[&TESTS, &SHIPPED, &PYTHON, &ETCD], action: Pytest("election") } },
     Stage { tier: CI, about: "/v1 against its description; alert rules in promtool; the Python client",
-        step: Step { name: "http", load: Waits, needs: ALONE, after: &[&SHIPPED, &PYTHON, &PROMETHEUS, &HTTP_CLIENTS], action: Pytest("http") } },
+        step: Step { name: "http", load: Waits, needs: ALONE, after: &[&TESTS, &SHIPPED, &PYTHON, &PROMETHEUS, &HTTP_CLIENTS], action: Pytest("http") } },
     Stage { tier: CI, about: "job files, the quick start of the README, job types with a real object store",
         step: Step { name: "jobs", load: Waits, needs: ALONE, after: &[&TESTS, &SHIPPED, &PYTHON, &MINIO, &HTTP_CLIENTS], action: Pytest("jobs") } },
     Stage { tier: CI, about: "tasks run as other users, and reach neither their executor's key nor each other",

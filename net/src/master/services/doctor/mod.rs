@@ -14,7 +14,7 @@ use crate::{
         rt::{timeout, wall_ms},
     },
 };
-use futures::future::join4;
+use futures::future::{join, join4};
 use quorate_core::{
     doctor::{self, Evidence},
     types::NodeId,
@@ -39,9 +39,11 @@ impl OverviewService {
 
         let visits = self.visit_all(known.members);
         if self.leads() {
-            let replication;
-            (evidence.masters, replication, evidence.executors, (evidence.ticks, evidence.sources)) =
-                join4(visits, self.await_sync(), self.call_executors(), work::ask(&self.api)).await;
+            let queries = join(work::ask(&self.api), work::application_cannot_start(&self.api));
+            let (replication, answers);
+            (evidence.masters, replication, evidence.executors, answers) =
+                join4(visits, self.await_sync(), self.call_executors(), queries).await;
+            ((evidence.ticks, evidence.sources), evidence.application_cannot_start) = answers;
             replication.add_to(&mut evidence);
         } else {
             evidence.masters = visits.await;

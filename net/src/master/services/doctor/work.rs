@@ -1,4 +1,5 @@
-//! Asks the leader for what it keeps outside the replicated state: time ticks, and the reports of migration workers.
+//! Asks the leader for what it keeps outside the replicated state: time ticks, the reports of migration workers, and
+//! the trial of an application's version.
 
 use super::super::Api;
 use crate::{
@@ -23,6 +24,13 @@ pub(super) async fn ask(api: &Api) -> (Answer<v2::TickStatus>, Answer<Vec<pb::So
 
     let ticks = async { if has_participants { answer(ticks(&api)).await } else { Answer::NotAsked } };
     join(ticks, answer(sources(&api))).await
+}
+
+/// Whether the next version of the application has failed its trial.
+pub(super) async fn application_cannot_start(api: &Api) -> bool {
+    let api = api.as_master();
+    let status = answer(api.ask_v2(v2::ApplicationStatusRequest::default())).await;
+    matches!(status, Answer::Given((_, status)) if !status.upgrade_failure.is_empty())
 }
 
 async fn answer<T>(query: impl Future<Output = Result<T, Status>>) -> Answer<T> {

@@ -221,3 +221,40 @@ fn a_task_does_not_abandon_its_volumes_at_the_end_of_a_stall_of_the_masters() {
         assert_eq!(world.executors_of("db") == [other.0], has_moved, "{steps_ms:?}");
     }
 }
+
+#[test]
+fn a_volume_is_in_use_only_by_its_own_task_or_by_a_system_task() {
+    let delete_first = |world: &mut World| {
+        let id = message!(v2::VolumeName { job: "db".to_owned(), task: 0, name: "data".to_owned() });
+        let request = Box::new(message!(v2::DeleteVolumeRequest { id: Some(id), directory: 1 }));
+        code(&world.client_full(AddedCommand::Other(LogCommand::DeleteVolume { request }).into()).released)
+    };
+
+    let mut world = World::with_identities();
+    world.join_with(1, Vec::new());
+    let mut system = defined("db", 1);
+    system.tasks = None;
+    system.set_type(v2::JobType::System);
+    world.apply_with_volume("db", system);
+    assert_eq!(delete_first(&mut world), Some(RefusalCode::Precondition));
+
+    let mut world = World::with_identities();
+    let home = world.join_with(1, Vec::new());
+    let mut service = defined("db", 1);
+    service.abandon_volumes_after_ms = 1_000;
+    world.apply_with_volume("db", service.clone());
+    world.online("db", 0);
+    world.later(HEALTHY_FOR_MS);
+    assert_eq!(delete_first(&mut world), Some(RefusalCode::Precondition));
+
+    // Task 0 abandons its volume, and task 1 takes its place on executor 1.
+    let other = world.join_with(2, Vec::new());
+    world.drain(home, pb::ExecutorDrain::Moving);
+    world.stopped("db", 0);
+    world.drain(home, pb::ExecutorDrain::Unspecified);
+    service.tasks = Some(2);
+    world.apply_with_volume("db", service);
+
+    assert_eq!(world.executors_of("db"), [other.0, 1]);
+    assert_eq!(delete_first(&mut world), None);
+}

@@ -264,13 +264,17 @@ pub(crate) fn is_in_use(tables: &Tables, (task, directory, _): &VolumeId) -> boo
     tables.fleet.with_directory(*directory).any(|executor| {
         let id = ExecutorId(executor.id);
         let ending = tables.jobs.reservations.on(id).filter(|(_, it)| it.epoch != 0).map(|(key, _)| key);
-        let mut users =
-            tables.jobs.slots.held(id).chain(ending).chain(tables.holdovers.on(id).map(|(key, _)| key));
+        let mut leftovers = ending.chain(tables.holdovers.on(id).map(|(key, _)| key));
 
-        // The job of a system task may be gone already, but its number is still that of its executor.
-        users.any(|user| {
-            user == task || (user.job == task.job && task.number == 0 && u64::from(user.number) == id.0)
-        })
+        // A system task has the number of its executor, and the volumes of task 0.
+        let uses = |user: &TaskKey, may_be_system: bool| {
+            let is_numbered_so = user.job == task.job && task.number == 0 && u64::from(user.number) == id.0;
+            user == task || (may_be_system && is_numbered_so)
+        };
+
+        // The job of a leftover may be gone already, so its type is unknown.
+        tables.jobs.slots.held(id).any(|user| uses(user, tables.jobs.is_system(&user.job)))
+            || leftovers.any(|user| uses(user, true))
     })
 }
 

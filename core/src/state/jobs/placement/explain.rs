@@ -43,7 +43,9 @@ pub(crate) fn why_not(tables: &Tables, demand: &Demand, task: &TaskKey) -> Strin
     {
         let place = format!("its volume {name} is on executor {}", volume.executor_name);
         let Some(owner) = tables.fleet.owner(*directory) else {
-            return format!("{place}, which is not registered");
+            let is_old = tables.fleet.with_directory(*directory).next().is_some();
+            let why = if is_old { "is too old for volumes: upgrade it" } else { "is not registered" };
+            return format!("{place}, which {why}");
         };
         if tables.fleet.absences.contains_key(&ExecutorId(owner.id)) {
             return format!("{place}, which is cut off");

@@ -197,7 +197,11 @@ impl Ticks {
         let of_role = || state.catalog().participants.of_role(role);
         barrier.registered = of_role().count() as u32;
 
-        if let Some(slowest) = of_role().min_by_key(|it| self.of_participant(state, it, proxies)) {
+        // Unlike a removed proxy, a removed writer does not hold back its barrier.
+        let rank = |it: &&pb::Participant| {
+            (role == Role::Writer && it.removing, self.of_participant(state, it, proxies))
+        };
+        if let Some(slowest) = of_role().min_by_key(rank) {
             barrier.slowest = slowest.id;
             barrier.slowest_name.clone_from(&slowest.name);
             let profile = state.catalog().profiles.get(ParticipantId(slowest.id));

@@ -125,6 +125,23 @@ fn a_stuck_tick_names_the_proxy_or_the_channel_that_it_waits_for() {
 }
 
 #[test]
+fn a_removed_participant_is_the_slowest_only_if_it_holds_back_its_barrier() {
+    let mut client = Client::of(Cluster::new(3));
+    let [removed_proxy, proxy, removed_writer, writer] =
+        [Proxy, Proxy, Writer, Writer].map(|role| client.join(role).unwrap().id);
+    client.idle(removed_proxy, 500);
+    client.idle(proxy, 500);
+
+    for id in [removed_proxy, removed_writer] {
+        let removal = pb::RemoveParticipantRequest { request_id: client.next_id(), id, stopped: false };
+        client.released(client.cluster.leader(), removal);
+    }
+    client.idle(proxy, 500);
+
+    assert_eq!(client.ticks().map(|it| it.slowest), [removed_proxy, writer]);
+}
+
+#[test]
 fn below_the_level_a_heartbeat_is_a_tick() {
     let mut client = Client::of(Cluster::new(3));
     let hold = pb::HoldLevelRequest { request_id: client.next_id(), most: V2_LEVEL - 1 };

@@ -426,12 +426,17 @@ fn located_failure(job: &JobFile, error: ClientError) -> Failure {
     }
 }
 
-/// The first key of a job, with its value, that no request of `quorate.v1` can say.
+/// A key of a job, with its value, that needs the job's feature level. `None` if `quorate.v1` can express the job.
 fn added_key(job: &Kept) -> Option<(String, String)> {
+    /// The beginnings of the keys that feature level 10 has added. Any other added key needs a higher level.
+    const OF_LEVEL_10: [&str; 5] = ["tasks", "placement.", "disconnect.", "update.order", "shared_memory"];
+
     let (specification, _) = job;
     let released = pb::JobSpecification { tasks: specification.tasks.max(1), ..specification.clone() };
 
-    Fields::of(job).first_beyond(&Fields::of(&(released, None)))
+    let released = Fields::of(&(released, None));
+    let added = Fields::of(job).beyond(&released);
+    added.min_by_key(|(key, _)| OF_LEVEL_10.iter().any(|start| key.starts_with(start)))
 }
 
 fn warn(plan: &Plan) {

@@ -42,7 +42,7 @@ fn job_file(id: &str, definition: &JobDefinition) -> Result<String, String> {
     let mut lines = Lines::of(id, definition);
     let whole = kept(&lines.text())?;
     if whole != wanted {
-        let key = Fields::of(&wanted).first_beyond(&Fields::of(&whole));
+        let key = Fields::of(&wanted).beyond(&Fields::of(&whole)).next();
         let key = key.map_or_else(|| "one of its options".to_owned(), |(key, _)| key);
         return Err(format!("a file cannot say what {key} has"));
     }

@@ -68,9 +68,9 @@ impl Fields {
         all
     }
 
-    /// The first key, with its value, that the other job lacks or has with another value.
-    pub(super) fn first_beyond(self, other: &Self) -> Option<(String, String)> {
-        self.0.into_iter().find(|(key, value)| other.0.get(key) != Some(value))
+    /// The keys, with their values, that the other job lacks or has with another value.
+    pub(super) fn beyond(self, other: &Self) -> impl Iterator<Item = (String, String)> {
+        self.0.into_iter().filter(|(key, value)| other.0.get(key) != Some(value))
     }
 
     fn add(&mut self, key: &str, value: String) {

@@ -175,6 +175,9 @@ async fn start_parts(
             trailing: trailing.min(limit / 2),
             held: held.min(2 * limit),
         };
+        if held > core.log_bytes.held && held != LogBytes::default().held {
+            tracing::warn!(held, limit = core.log_bytes.held, "held_log is capped in external mode");
+        }
     }
 
     raise_descriptors();

@@ -78,14 +78,6 @@ pub enum AddedCommand {
     PutBatch(v2::PutBatch),
     /// Frees some of the versions that the compacted revision has replaced or deleted.
     FreeCompacted,
-    /// Renews key leases whose keep-alives a leader has already acknowledged.
-    #[non_exhaustive]
-    RenewKeyLeases {
-        /// The leases. Those that have ended are skipped.
-        ids: Vec<i64>,
-        /// Whether further acknowledged keep-alives may be missing from the log after this entry.
-        early: bool,
-    },
     /// A command that has no variant here or in [`Command`](crate::command::Command).
     Other(LogCommand),
 }
@@ -110,12 +102,6 @@ impl AddedCommand {
     #[must_use]
     pub fn publish_ticks(proxies: u64, writers: u64) -> Self {
         Self::PublishTicks { proxies, writers }
-    }
-
-    /// A [`RenewKeyLeases`](Self::RenewKeyLeases), for a driver that has no leader to make it.
-    #[must_use]
-    pub fn renew_key_leases(ids: Vec<i64>, early: bool) -> Self {
-        Self::RenewKeyLeases { ids, early }
     }
 
     /// The command by which a leader records the level of an executor.
@@ -149,7 +135,6 @@ impl AddedCommand {
             Self::PlaceSegments => LogCommand::PlaceSegments,
             Self::NoteBackup => LogCommand::NoteBackup,
             Self::FreeCompacted => LogCommand::FreeCompacted,
-            Self::RenewKeyLeases { ids, early } => LogCommand::RenewKeyLeases { ids, early },
             Self::ApplyJob { request, tail } => {
                 LogCommand::ApplyJob { request: Box::new(request), tail: tail.map(Box::new) }
             }
@@ -176,7 +161,6 @@ impl AddedCommand {
             LogCommand::PlaceSegments => Self::PlaceSegments,
             LogCommand::NoteBackup => Self::NoteBackup,
             LogCommand::FreeCompacted => Self::FreeCompacted,
-            LogCommand::RenewKeyLeases { ids, early } => Self::RenewKeyLeases { ids, early },
             LogCommand::ApplyJob { request, tail } => {
                 Self::ApplyJob { request: *request, tail: tail.map(|tail| *tail) }
             }

@@ -309,6 +309,8 @@ pub const PREFERRED_AFTER: u32 = 3;
 /// After a hand-over to a voter of higher priority that did not last, the wait before the next one doubles, at most this many
 /// times.
 pub const HAND_OVER_BACKOFF: u32 = 2;
+/// While hand-overs to a voter of higher priority do not make it lead at all, the wait doubles up to this many times.
+pub const FAILED_HAND_OVER_BACKOFF: u32 = 6;
 /// A node that was elected this many times within [`FLAPPING_WITHIN`] waits longer before it stands for election again.
 pub const FLAPPING_REIGNS: usize = 3;
 /// The period to which [`FLAPPING_REIGNS`] applies, in longest election timeouts.

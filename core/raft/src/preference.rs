@@ -9,7 +9,10 @@
 
 use super::{Raft, progress::Progress};
 use crate::{
-    limits::{FLAPPING_REIGNS, FLAPPING_WITHIN, HAND_OVER_BACKOFF, LAST_RESORT, PREFERRED_AFTER},
+    limits::{
+        FAILED_HAND_OVER_BACKOFF, FLAPPING_REIGNS, FLAPPING_WITHIN, HAND_OVER_BACKOFF, LAST_RESORT,
+        PREFERRED_AFTER,
+    },
     mark::{self, CodePath},
     types::{NodeId, Time},
 };
@@ -27,11 +30,19 @@ pub(crate) struct Preference {
     elected_at: VecDeque<Time>,
     /// When an automatic hand-over last began or any hand-over was last given up, and how many followed each other quickly.
     handed: Option<(Time, u32)>,
+    /// The target of the last automatic hand-over, and how many more it was offered before, if it has not led since.
+    unproven: Option<(NodeId, u32)>,
 }
 
 impl Preference {
     pub(crate) const fn new() -> Self {
-        Self { priorities: BTreeMap::new(), missed: 0, elected_at: VecDeque::new(), handed: None }
+        Self {
+            priorities: BTreeMap::new(),
+            missed: 0,
+            elected_at: VecDeque::new(),
+            handed: None,
+            unproven: None,
+        }
     }
 
     fn of(&self, node: NodeId) -> i32 {
@@ -39,7 +50,7 @@ impl Preference {
     }
 
     pub(crate) fn fingerprint(&self, print: &mut crate::fingerprint::Fingerprint) {
-        print.add((&self.priorities, self.missed, self.handed.map(|(_, times)| times)));
+        print.add((&self.priorities, self.missed, self.handed.map(|(_, times)| times), self.unproven));
         for at in self.elected_at.iter().chain(self.handed.iter().map(|(at, _)| at)) {
             print.add_time(*at);
         }
@@ -50,6 +61,7 @@ impl Raft {
     /// Sets the members' priorities. A member that is not named has 0.
     #[inline]
     pub fn set_priorities(&mut self, priorities: BTreeMap<NodeId, i32>) {
+        self.preference.unproven.take_if(|_| priorities != self.preference.priorities);
         self.preference.priorities = priorities;
     }
 
@@ -75,8 +87,9 @@ impl Raft {
     }
 
     /// Notes that a leader was heard.
-    pub(crate) const fn leader_is_there(&mut self) {
+    pub(crate) fn leader_is_there(&mut self) {
         self.preference.missed = 0;
+        self.preference.unproven.take_if(|(target, _)| self.leader == Some(*target));
     }
 
     /// Notes that this node was elected.
@@ -123,12 +136,17 @@ impl Raft {
         let best = preferred.rev().max_by_key(|(node, peer)| (self.preference.of(**node), peer.matched));
         let Some(to) = best.map(|(node, _)| *node) else { return };
 
+        // A voter whose disk is too slow to win an election only deposes the leader. Each new leader renews all leases, so
+        // none would ever expire if that kept happening at short intervals.
+        let failures = self.preference.unproven.filter(|(target, _)| *target == to).map(|(_, count)| count);
+        let after_failures = settle * (1 << failures.unwrap_or(0).min(FAILED_HAND_OVER_BACKOFF));
+
         // The wait doubles with each hand-over that has followed the previous one quickly.
         let again = match self.preference.handed {
             None => 0,
             Some((at, times)) => {
                 let wait = settle * (1 << times.min(HAND_OVER_BACKOFF));
-                if self.now.since(at) < wait {
+                if self.now.since(at) < wait.max(after_failures) {
                     mark::reach(CodePath::PreferredWaits);
                     return;
                 }
@@ -139,6 +157,7 @@ impl Raft {
         if self.transfer(Some(to)).is_ok() {
             mark::reach(CodePath::PreferredLeads);
             self.preference.handed = Some((self.now, again));
+            self.preference.unproven = Some((to, failures.map_or(0, |count| count.saturating_add(1))));
         }
     }
 }

@@ -107,6 +107,14 @@ impl Raft {
         self.transfer(None).is_ok()
     }
 
+    /// Whether the last transfer to this voter was given up, and the voter still has much of the log to receive.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_too_far_behind(&self, to: NodeId) -> bool {
+        let leading = self.leading.as_ref().filter(|it| it.given_up_on == Some(to) && it.transfer.is_none());
+        leading.and_then(|it| it.progress.get(&to)).is_some_and(|it| !it.is_close(self.log.last().index))
+    }
+
     /// The target of the current transfer.
     #[must_use]
     #[inline]

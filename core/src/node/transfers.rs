@@ -37,6 +37,11 @@ impl Node {
         mark::reach_if(over, CodePath::TransferOver);
         let to = if over { self.config.node.0 } else { ask.to };
 
+        // No write is accepted during a transfer, so the retries of one client would stop the cluster.
+        if self.raft.is_too_far_behind(NodeId(to)) {
+            return Err(self.unavailable(&format!("node {to} has not caught up with the log")).into());
+        }
+
         let to =
             self.raft.transfer(Some(NodeId(to)).filter(|to| to.0 != 0)).map_err(|error| match error {
                 TransferError::NotLeader | TransferError::Silent(_) | TransferError::Nobody => {

@@ -16,6 +16,8 @@ const ELECTION_TIMEOUTS: u32 = 12;
 const LAST_RESORT_TIMEOUTS: u32 = 11;
 /// Leadership moves to a preferred voter after three election timeouts. Earlier moves make that up to four times longer.
 const PREFERENCE_TIMEOUTS: u32 = 14;
+/// Moves that have failed for this many election timeouts delay the next one by as long again.
+const FAILED_MOVES_TIMEOUTS: u32 = 21;
 
 #[derive(Clone, Copy, PartialEq)]
 struct Leader {
@@ -41,6 +43,8 @@ pub(crate) struct Election {
     members_changed_at: Time,
     /// The last time at which a voter had a higher priority than the leader.
     outranked_at: Option<Time>,
+    /// Since when every leader has been outranked.
+    outranked_since: Option<Time>,
 }
 
 impl Election {
@@ -52,6 +56,7 @@ impl Election {
         self.note_rank(now);
         self.members = members.to_vec();
         self.members_changed_at = now;
+        self.note_rank_since(now);
         is_same
     }
 
@@ -66,6 +71,12 @@ impl Election {
     fn note_rank(&mut self, now: Time) {
         if self.preferred_voter().is_some() {
             self.outranked_at = Some(now);
+        }
+    }
+
+    fn note_rank_since(&mut self, now: Time) {
+        if self.leader.is_some() {
+            self.outranked_since = self.preferred_voter().map(|_| self.outranked_since.unwrap_or(now));
         }
     }
 
@@ -116,11 +127,16 @@ impl Election {
             let first = self.first_elected_at.filter(|at| *at > last_fault(judge, master));
             Leader { master, term, since: judge.now, first_elected_at: first.unwrap_or(judge.now) }
         });
+        self.note_rank_since(judge.now);
     }
 
     pub(crate) fn check_deadlines(&self, judge: &mut Judge<'_>) {
         if let Some(voter) = self.preferred_voter() {
-            let due = (self.members_changed_at, judge.settings.election_timeout * PREFERENCE_TIMEOUTS);
+            let timeout = judge.settings.election_timeout;
+            let failed_for = self.outranked_since.map(|since| judge.calm.of_masters().since(since));
+            let backoff = failed_for.filter(|it| *it >= timeout * FAILED_MOVES_TIMEOUTS).unwrap_or_default();
+
+            let due = (self.members_changed_at, timeout * PREFERENCE_TIMEOUTS + backoff);
             judge.check_masters_deadline(Promise::LeaderElected, due, || {
                 format!(
                     "node {voter} is healthy and has a higher priority than the leader, but does not lead"

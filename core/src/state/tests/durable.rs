@@ -20,9 +20,13 @@ impl World {
     }
 
     fn join_with(&mut self, directory: u64, results: Vec<pb::AttemptReport>) -> ExecutorId {
+        self.join_with_slots(directory, 1, results)
+    }
+
+    fn join_with_slots(&mut self, directory: u64, slots: u32, results: Vec<pb::AttemptReport>) -> ExecutorId {
         let released = pb::RegisterExecutorRequest {
             name: format!("m{directory}"),
-            slots: 1,
+            slots,
             incarnation: 7,
             labels: offer::labels(&[]),
             directory,
@@ -257,4 +261,36 @@ fn a_volume_is_in_use_only_by_its_own_task_or_by_a_system_task() {
 
     assert_eq!(world.executors_of("db"), [other.0, 1]);
     assert_eq!(delete_first(&mut world), None);
+}
+
+#[test]
+fn a_task_whose_volumes_are_elsewhere_keeps_its_turn_in_a_drain() {
+    let deploy = |world: &mut World, id: &str, job| {
+        assert_eq!(code(&world.client_full(apply_command(id, job)).released), None);
+        if id == "db" {
+            world.stopped(id, 0);
+        }
+        world.online(id, 0);
+        world.later(HEALTHY_FOR_MS);
+    };
+
+    // A version without the volume runs on another executor, beside a job that leaves later in a drain.
+    let (mut world, home) = with_a_database();
+    let drained = world.join_with_slots(2, 2, Vec::new());
+    world.drain(home, pb::ExecutorDrain::Closed);
+    deploy(&mut world, "db", database("two"));
+    let mut last = defined("api", 1);
+    last.placement.get_or_insert_default().drain_order = 1;
+    deploy(&mut world, "api", last);
+
+    world.join_with(3, Vec::new());
+    world.drain(home, pb::ExecutorDrain::Unspecified);
+    world.apply_with_volume("db", database("three"));
+    world.drain(drained, pb::ExecutorDrain::Moving);
+    world.later(1);
+    assert_eq!(world.stops(drained), [0], "only db is stopped");
+
+    world.stopped("db", 0);
+    world.later(1);
+    assert_eq!(world.stops(drained), [0], "now api is stopped");
 }

@@ -81,11 +81,22 @@ impl Jobs {
         job.conditions = conditions;
     }
 
-    /// Whether `other` is a batch job that has not finished. Below level 11, it may itself come after `id`.
+    /// Whether `other` is a batch job that has not finished, and that does not itself wait for `id`.
     fn is_open_batch(&self, other: &JobId, id: &JobId) -> bool {
         let Some(job) = self.jobs.get(other) else { return false };
-        let may_be_cycle = !job.status.file.after.is_empty() && self.jobs[id].level < JOB_ACTIONS_LEVEL;
-        !job.status.file.is_service && job.status.state != JobState::Finished && !may_be_cycle
+        let is_cycle = !job.status.awaits.is_empty() && self.comes_after(other, id);
+        !job.status.file.is_service && job.status.state != JobState::Finished && !is_cycle
+    }
+
+    fn comes_after(&self, from: &JobId, to: &JobId) -> bool {
+        let mut reached = vec![from];
+        let mut next = 0;
+        while let Some(id) = reached.get(next) {
+            let after = self.jobs.get(*id).into_iter().flat_map(|job| &job.status.file.after);
+            reached.extend(Vec::from_iter(after.filter(|it| !reached.contains(it))));
+            next += 1;
+        }
+        reached.contains(&to)
     }
 
     /// Judges the hold of a job when its tasks have their new status.

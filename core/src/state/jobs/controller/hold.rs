@@ -45,11 +45,13 @@ pub(super) fn begin(txn: &mut Txn<'_>, id: &JobId) {
         return;
     }
 
-    // A dependency of an earlier version may have finished and been deleted. Earlier levels have accepted cycles.
+    // A dependency of an earlier version may have finished and been deleted. It may then have been created again with
+    // this job in its own `after`, and earlier levels have accepted such cycles too.
     let is_awaited = |name: &&String| {
-        find(tables, name).is_ok()
-            && !dependencies::is_settled(tables, name)
-            && !dependencies::comes_after(tables, name, id)
+        let Ok((_, other)) = find(tables, name) else { return false };
+        let may_wait =
+            other.specification().r#type() == pb::JobType::Service || !other.progress().awaits.is_empty();
+        !(dependencies::is_settled(tables, name) || (may_wait && dependencies::comes_after(tables, name, id)))
     };
     let awaits = Vec::from_iter(job.options().after.iter().filter(is_awaited).cloned());
     if awaits.is_empty() && job.specification().newer_update().canaries == 0 {

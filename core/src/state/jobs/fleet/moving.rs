@@ -145,7 +145,8 @@ fn hindrance(tables: &Tables, view: &View<'_>, executor: ExecutorId, key: &TaskK
 
     let order = |job: &JobId| jobs.demand(job).map_or((false, 0), |it| (it.is_system, it.rules.drain_order));
     // A task that stays with its volumes holds up only the system tasks, which it may need.
-    let stays = |other: &TaskKey| jobs.next_demand(other).is_some_and(|it| tables.home(it, other).is_some());
+    let stays =
+        |other: &TaskKey| jobs.next_demand(other).is_some_and(|it| tables.home(it, other) == Some(executor));
     let is_behind = || {
         let mut earlier = jobs.slots.held(executor).filter(|other| order(&other.job) < order(&key.job));
         earlier.any(|other| jobs.is_system(&key.job) || !stays(other))
@@ -154,7 +155,7 @@ fn hindrance(tables: &Tables, view: &View<'_>, executor: ExecutorId, key: &TaskK
         return is_behind().then_some(Hindrance::System);
     }
 
-    if jobs.next_demand(key).is_some_and(|demand| tables.home(demand, key) == Some(executor)) {
+    if stays(key) {
         return Some(Hindrance::Volumes);
     }
 

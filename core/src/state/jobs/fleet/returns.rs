@@ -39,8 +39,11 @@ pub(crate) fn join(
     grace_ms: u64,
 ) -> Outcome {
     let mut registration = request.released.clone().unwrap_or_default();
-    let unheard =
-        identity::unheard_directory(txn.tables(), &registration).filter(|_| request.running.is_empty());
+    let unheard = match request.running.is_empty() {
+        true => identity::unheard_directory(txn.tables(), &registration),
+        false => former_registration(txn.tables(), &request)
+            .and_then(|id| Some(txn.tables().fleet.get(id)?.directory)),
+    };
     let copy_of = identity::empty_copy_of(txn.tables(), &request).filter(|_| unheard.is_none());
     if let Some(directory) = unheard {
         registration.directory = directory;
@@ -86,7 +89,7 @@ pub(crate) fn former_registration(
     tables: &Tables,
     request: &v2::RegisterExecutorRequest,
 ) -> Option<ExecutorId> {
-    let directory = request.released.as_ref()?.directory;
+    let new = request.released.as_ref()?;
     let has_one = |id: ExecutorId| {
         request.running.iter().any(|attempt| {
             task_key(attempt).is_some_and(|key| {
@@ -102,7 +105,13 @@ pub(crate) fn former_registration(
     // A delayed request of an earlier process would end the tasks that the present one has started.
     let is_earlier =
         |id| tables.fleet.identities.get(&id).is_some_and(|it| it.requested_ns < request.requested_ns);
-    let candidates = tables.fleet.with_directory(directory).filter(|it| !it.removing);
+
+    // A copy of a data directory may have restarted before it heard of its new id.
+    let holders = request.running.iter().filter_map(|attempt| {
+        let holder = tables.fleet.get(ExecutorId(tables.jobs.task(&task_key(attempt)?)?.executor))?;
+        ((&holder.name, &holder.address) == (&new.name, &new.address)).then_some(holder)
+    });
+    let candidates = tables.fleet.with_directory(new.directory).chain(holders).filter(|it| !it.removing);
     candidates.map(|it| ExecutorId(it.id)).find(|id| is_earlier(*id) && has_one(*id))
 }
 

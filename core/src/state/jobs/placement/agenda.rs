@@ -7,7 +7,7 @@ use crate::{
     state::{
         RecordId,
         jobs::{
-            states::{is_held, is_job_master, own_executor, system_task},
+            states::{is_emptied, is_held, is_job_master, own_executor, system_task},
             tables::{Txn, demand::Demand, queue, scheduler::Table},
         },
     },
@@ -115,7 +115,15 @@ fn changes(txn: &Txn<'_>) -> Changes {
 
     for key in txn.touched() {
         match key {
-            RecordId::Executor(id) => _ = freed.insert(*id),
+            RecordId::Executor(id) => {
+                freed.insert(*id);
+
+                // A drain frees the tasks that may abandon their volumes there.
+                let drained = txn.tables().fleet.get(*id).filter(|it| is_emptied(it));
+                let volumes =
+                    drained.into_iter().flat_map(|it| txn.tables().volumes.in_directory(it.directory));
+                queues.extend(volumes.filter_map(|(id, _)| jobs.demand(&id.0.job).cloned()));
+            }
             RecordId::Project(_) => *all = true,
             RecordId::Ports(_) => *has_freed_ports = true,
             RecordId::Reservation(key) => {

@@ -601,7 +601,8 @@ impl Identity {
             mark::reach(CodePath::IdentityWentBack);
             return self.deny(format!(
                 "the data directory went back in time: node {from} has seen it acknowledge index {seen_index} in \
-                 term {seen_term}, and it holds index {index} in term {term}; replace the member"
+                 term {seen_term}, and it holds index {index} in term {term}; if the end of its log was unreadable, \
+                 restart it, and otherwise replace the member"
             ));
         }
 

@@ -143,6 +143,12 @@ impl World {
         self.masters.get(place).is_some_and(whole) && self.is_member(place)
     }
 
+    /// Whether a master is so far behind that it counts on a voter that has since been removed or replaced.
+    pub(super) fn knows_former_voter(&self, place: usize) -> bool {
+        let known = self.commits.configurations.at(self.commits.image(place).knows());
+        known.all_voters().any(|voter| !self.membership().is_voter(voter))
+    }
+
     /// The memberships that may still decide something.
     fn in_force(&self) -> Vec<Membership> {
         let of = |place: usize| {

@@ -43,6 +43,7 @@ impl Simulation {
             self.cut_outside_leader();
             if self.now() - begun > UNCERTAIN_MS * MILLISECOND {
                 self.assume_torn_writes(&core).await;
+                self.restart_cut_short(&core).await;
             }
             self.operator_tidies(&core).await;
             let (open, apart, busy, idle, changing) = {
@@ -109,8 +110,9 @@ impl Simulation {
                 let world = self.world();
                 let available = world.available_machines(core);
                 let master = &world.masters[place];
-                available.masters.iter().filter(|it| it.intact).count() < available.voters
-                    && master.troubles.has_uncertain_tail
+                let lacks_voter = available.masters.iter().filter(|it| it.intact).count() < available.voters;
+                master.troubles.has_uncertain_tail
+                    && (lacks_voter || world.knows_former_voter(place))
                     && !master.troubles.rotten
                     && master.status.as_ref().is_some_and(|(_, it)| it.leader == 0 && !it.alarms.is_empty())
             };
@@ -121,6 +123,22 @@ impl Simulation {
                     self.world().fail(Invariant::DiskContract, format!("node {}: {error}", place + 1));
                 }
                 self.world().count("an operator assumes a torn write");
+                self.bring_up(place);
+            }
+        }
+    }
+
+    /// Follows the alarm of a master that has learned only after its start that its unreadable tail was acknowledged.
+    async fn restart_cut_short(&self, core: &CorePlan) {
+        for place in core.masters.iter().map(|&place| usize::from(place)) {
+            let is_due = {
+                let master = &self.world().masters[place];
+                let mut alarms = master.status.iter().flat_map(|(_, status)| &status.alarms);
+                master.troubles.has_uncertain_tail && alarms.any(|it| it.contains("went back in time"))
+            };
+
+            if is_due && self.take_down(place, false).await {
+                self.world().count("an operator restarts a master that has lost the end of its log");
                 self.bring_up(place);
             }
         }

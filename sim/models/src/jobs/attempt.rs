@@ -155,10 +155,12 @@ impl Attempt {
         self.may_kill |= !keeps_grace || may_be_replaced_run;
     }
 
-    /// A paused executor learns of a failed check late, when `start_within` may be over.
+    /// A paused executor learns of a failed check late, when `start_within` may be over. It may do so before it
+    /// learns that the process has exited.
     pub(super) fn note_delayed_check(&mut self, judge: &Judge<'_>) {
         let Some((process, health)) = self.process.as_mut().zip(self.file.health) else { return };
-        let Some((started_at, checked_at)) = process.unproven_since().zip(process.checked_at) else { return };
+        let Some(started_at) = process.unproven_since() else { return };
+        let Some(checked_at) = process.checked_at.or(process.exit.map(|_| started_at)) else { return };
 
         process.may_be_unhealthy |= judge.calm.undisturbed_machine(process.machine) >= checked_at
             && judge.may_have_elapsed(started_at, health.start_within);

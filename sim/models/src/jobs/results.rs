@@ -51,6 +51,9 @@ impl Ending<'_> {
 
         let after = self.after?;
         let is_counted = after.failures_total > self.before.failures_total;
+        if is_counted {
+            attempt.note_delayed_check(judge);
+        }
         if self.is_interrupted(attempt, after) {
             self.check_has_begun(judge, fleet, attempt);
             return None;

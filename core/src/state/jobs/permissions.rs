@@ -38,8 +38,8 @@ pub(crate) fn authorize_command(
         LogCommand::JoinExecutor { request, .. } => {
             let registration = request.released.as_ref()?;
             let taken_over = returns::former_registration(tables, request).map_or(0, |id| id.0);
-            let mut holders =
-                request.results.iter().filter_map(|it| results::holder(tables, registration.directory, it));
+            let directory = returns::recorded_directory(tables, request).unwrap_or(registration.directory);
+            let mut holders = request.results.iter().filter_map(|it| results::holder(tables, directory, it));
             may_claim(view, rights, &registration.labels)
                 .and_then(|()| has_registered(tables, view, rights, registration.ended_executor))
                 .and_then(|()| has_registered(tables, view, rights, taken_over))

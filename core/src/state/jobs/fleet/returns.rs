@@ -39,11 +39,7 @@ pub(crate) fn join(
     grace_ms: u64,
 ) -> Outcome {
     let mut registration = request.released.clone().unwrap_or_default();
-    let unheard = match request.running.is_empty() {
-        true => identity::unheard_directory(txn.tables(), &registration),
-        false => former_registration(txn.tables(), &request)
-            .and_then(|id| Some(txn.tables().fleet.get(id)?.directory)),
-    };
+    let unheard = recorded_directory(txn.tables(), &request);
     let copy_of = identity::empty_copy_of(txn.tables(), &request).filter(|_| unheard.is_none());
     if let Some(directory) = unheard {
         registration.directory = directory;
@@ -78,6 +74,15 @@ pub(crate) fn join(
     volumes::discover(txn, id, &request.volumes);
     resources::inherit(txn, directory);
     Ok(Body::RegisterExecutor(pb::RegisterExecutorReply { executor: id.0, ttl_ms, grace_ms }))
+}
+
+/// The directory id from an executor's earlier registration, which counts instead of the one in its request.
+pub(crate) fn recorded_directory(tables: &Tables, request: &v2::RegisterExecutorRequest) -> Option<u64> {
+    if request.running.is_empty() {
+        identity::unheard_directory(tables, request.released.as_ref()?)
+    } else {
+        Some(tables.fleet.get(former_registration(tables, request)?)?.directory)
+    }
 }
 
 fn task_key(attempt: &pb::AttemptKey) -> Option<TaskKey> {

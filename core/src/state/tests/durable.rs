@@ -3,14 +3,16 @@
 use super::{
     declared::{DEADLINE_MS, HEALTHY_FOR_MS},
     tails::{apply_command, defined},
+    users::caller,
     *,
 };
 use crate::{
     command::{AddedCommand, LogCommand},
     level::IDENTITY_LEVEL,
     offer,
+    state::{Area, ROOT},
 };
-use quorate_proto::{message, v2};
+use quorate_proto::{etcd::permission::Type, message, v2};
 
 impl World {
     fn with_identities() -> Self {
@@ -104,6 +106,61 @@ fn a_success_counts_unless_a_later_attempt_has_come_online_or_may_yet() {
         assert_eq!(world.job_state("work") == JobState::Finished, case == (0, false, true), "{case:?}");
         assert_eq!(task.failures_total, 0);
         assert_eq!(task.attempts.last().map(|it| it.epoch), Some(task.epoch));
+    }
+}
+
+#[test]
+fn an_executor_cannot_report_the_result_of_another_user_under_any_directory_id() {
+    const SHARED: u64 = 1;
+    let send_as = |world: &mut World, user: &str, command: FullCommand| {
+        world.open_as(user);
+        code(&world.client_full(command.asked_by(caller(user).into())).released)
+    };
+    let join_as = |world: &mut World, user: &str, directory, ended_executor, results| {
+        let released = pb::RegisterExecutorRequest {
+            name: user.to_owned(),
+            address: format!("{user}:1"),
+            slots: 1,
+            incarnation: world.index,
+            labels: offer::labels(&[]),
+            directory,
+            ended_executor,
+            ..Default::default()
+        };
+        let request = Box::new(message!(v2::RegisterExecutorRequest {
+            released: Some(released),
+            level: IDENTITY_LEVEL,
+            results: results,
+            has_files: true,
+            requested_ns: world.index,
+        }));
+        let command =
+            AddedCommand::Other(LogCommand::JoinExecutor { request, ttl_ms: 5_000, grace_ms: 2_000 });
+        send_as(world, user, command.into())
+    };
+
+    // An executor that names its earlier registration gets the directory id of that one, whichever it sends.
+    for (user, directory) in [("ann", SHARED), ("ann", 99), ("bob", SHARED), ("bob", 99)] {
+        let mut world = World::with_users();
+        world.internal(Command::SetLevel { level: IDENTITY_LEVEL });
+        for role in ["ann", "bob"] {
+            world.permit(role, Type::Write, Area::Agents.key(""));
+        }
+        assert_eq!(join_as(&mut world, "ann", SHARED, 0, Vec::new()), None);
+        assert_eq!(send_as(&mut world, ROOT, apply_command("work", batch(1))), None);
+        world.online("work", 0);
+        assert_eq!(join_as(&mut world, "bob", SHARED, 0, Vec::new()), None);
+        assert_eq!(world.executors_of("work"), [1]);
+
+        let attempt = pb::AttemptKey { job: "work".into(), number: 0, epoch: world.task("work", 0).epoch };
+        let (phase, end) = (AttemptPhase::Ended.into(), AttemptEnd::Exited.into());
+        let result =
+            pb::AttemptReport { attempt: Some(attempt), phase, end, code: 0, message: String::new() };
+        let is_owner = user == "ann";
+        let refusal = join_as(&mut world, user, directory, if is_owner { 1 } else { 2 }, vec![result]);
+
+        assert_eq!(refusal, (!is_owner).then_some(RefusalCode::Denied), "{user} {directory}");
+        assert_eq!(world.job_state("work") == JobState::Finished, is_owner, "{user} {directory}");
     }
 }
 

@@ -354,7 +354,11 @@ def pages(tmp_path_factory):
     place = tmp_path_factory.mktemp("timelines")
     found = run(SIMULATOR, "shrink", 0, "--bug", "raft-vote-not-persisted", "--budget", "10s", "--out", place, check=False)
     assert found.returncode == 1, found
-    run(SIMULATOR, "replay", 1, "--quiet", "--duration", 200, "--timeline", place / "long.html")
+    # The rate of events depends on the seed's plan, which changes with the generator.
+    for seconds in (200, 400, 800, 1600, 3200):
+        run(SIMULATOR, "replay", 1, "--quiet", "--duration", seconds, "--timeline", place / "long.html")
+        if len(read(place / "long.html")["events"]["time"]) >= BIG_EVENTS:
+            break
     return {"failed": next(place.glob("*/timeline.html")), "long": place / "long.html"}
 
 

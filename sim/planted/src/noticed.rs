@@ -19,17 +19,8 @@ pub(crate) fn check(places: &Places, bugs: &[Bug], features: &[String]) -> Resul
     let mut count = 0;
     for bug in bugs {
         let Some((program, test)) = &bug.test else { continue };
-        let named = |path: &&String| {
-            let file = Path::new(path)
-                .file_name()
-                .map_or_else(String::new, |name| name.to_string_lossy().into_owned());
-            file.rsplit_once('-').is_some_and(|(name, _)| name == program)
-        };
-        let path = programs
-            .iter()
-            .find(named)
-            .ok_or_else(|| format!("{}: there is no test binary {program}", bug.name))?;
-        let runs = |planted: &str| passes(places, Path::new(path), test, planted);
+        let path = find(&programs, program, test).map_err(|why| format!("{}: {why}", bug.name))?;
+        let runs = |planted: &str| passes(places, path, test, planted);
         // Many bugs share one test, which may be long.
         if passing.insert((program, test)) && !runs("")? {
             return Err(format!("{}: {program} {test} fails without the bug", bug.name));
@@ -60,6 +51,23 @@ fn programs(places: &Places, features: &[String]) -> Result<Vec<String>, String>
     let text = String::from_utf8_lossy(&built.stdout).into_owned();
     let path = |line: &str| Some(line.split_once("\"executable\":\"")?.1.split_once('"')?.0.to_owned());
     Ok(text.lines().filter_map(path).collect())
+}
+
+/// The binary of this name that has the test. Several crates can have a test binary of the same name.
+fn find<'a>(programs: &'a [String], name: &str, test: &str) -> Result<&'a Path, String> {
+    let has_name = |path: &&Path| {
+        let file = path.file_name().unwrap_or_default().to_string_lossy();
+        file.rsplit_once('-').is_some_and(|(stem, _)| stem == name)
+    };
+
+    for path in programs.iter().map(Path::new).filter(has_name) {
+        let listed = Command::new(path).args(["--list", "--exact", test]).output();
+        let listed = listed.map_err(|error| format!("{}: {error}", path.display()))?;
+        if String::from_utf8_lossy(&listed.stdout).contains(&format!("{test}: test")) {
+            return Ok(path);
+        }
+    }
+    Err(format!("no test binary named {name} has the test {test}"))
 }
 
 /// Whether one test passes.

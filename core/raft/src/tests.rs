@@ -450,23 +450,29 @@ fn a_candidate_whose_votes_came_during_a_stall_leads_when_its_disk_is_back() {
 
 #[test]
 fn a_sole_voter_is_elected_and_stays_leader_however_slow_its_disk_is() {
-    let mut bench = Bench::new(1, 1, &[]);
-    // Each election times out before its write counts as stalled.
-    bench.raft.timing.election_max = bench.raft.timing.disk_stall;
-    for _ in 0..10 {
-        bench.deadline();
-    }
-    bench.sync();
-    assert_eq!((bench.raft.role(), bench.raft.term()), (Role::Leader, Term(2)));
+    for is_fixed in [false, true] {
+        let mut bench = Bench::new(1, 1, &[]);
+        bench.raft.pace.is_fixed = is_fixed;
+        // Each election times out before its write counts as stalled.
+        bench.raft.timing.election_max = bench.raft.timing.disk_stall;
+        for _ in 0..10 {
+            bench.deadline();
+        }
+        bench.sync();
+        assert_eq!((bench.raft.role(), bench.raft.term()), (Role::Leader, Term(2)));
 
-    let index = bench.propose("slow");
-    for _ in 0..100 {
-        bench.deadline();
-    }
-    assert!(bench.raft.is_stalled() && bench.raft.commit() < index);
+        let index = bench.propose("slow");
+        for _ in 0..100 {
+            bench.deadline();
+        }
+        assert!(bench.raft.is_stalled() && bench.raft.commit() < index);
 
-    bench.sync();
-    assert_eq!((bench.raft.role(), bench.raft.term(), bench.raft.commit()), (Role::Leader, Term(2), index));
+        bench.sync();
+        assert_eq!(
+            (bench.raft.role(), bench.raft.term(), bench.raft.commit()),
+            (Role::Leader, Term(2), index)
+        );
+    }
 }
 
 #[test]

@@ -86,6 +86,21 @@ fn is_unread(disk: &MemoryDisk, file: &str, byte: u64) -> bool {
 }
 
 #[test]
+fn a_later_batch_proves_that_damage_is_not_an_interrupted_write() {
+    let disk = directory(3);
+    let file = segments(&disk).pop().unwrap();
+    let batches = decode_segment(&disk.read(&file, 0, 1 << 20).unwrap()).unwrap().batches;
+    let [first, .., before_last, _] = &batches[..] else { panic!("{} batches", batches.len()) };
+
+    for byte in first.head.end..before_last.head.end {
+        let copy = Arc::new(MemoryDisk::clone(&disk));
+        assert!(copy.flip_bit(&file, byte * 8));
+        let error = open(&copy).unwrap_err();
+        assert!(matches!(error, OpenError::Corrupt { .. }), "byte {byte}: {error}");
+    }
+}
+
+#[test]
 fn a_bit_that_changed_in_the_only_batch_of_a_run_is_refused() {
     let disk = directory(0);
     let file = segments(&disk).pop().unwrap();

@@ -20,11 +20,11 @@ pub(crate) fn parse_amount(name: &str, text: &str) -> Result<pb::Amount, String>
     let amount = match name.as_str() {
         _ if text == "0" => 0,
         CPU => {
-            // Programs that write JSON may give the number an exponent.
-            let plain = text.parse::<f64>().map_or_else(|_| text.to_owned(), |it| it.to_string());
+            // Programs that write JSON may give the number an exponent. A float rounds, so the exact parser comes first.
+            let as_float = || parse_decimal(&text.parse::<f64>().ok()?.to_string(), 1_000);
             let thousandths = text
                 .strip_suffix('m')
-                .map_or_else(|| parse_decimal(&plain, 1_000), |it| parse_decimal(it, 1));
+                .map_or_else(|| parse_decimal(text, 1_000).or_else(as_float), |it| parse_decimal(it, 1));
             thousandths.ok_or_else(|| format!("`{text}` is not a number of CPUs: write 2, 0.5 or 500m"))?
         }
         MEMORY if text.ends_with(['i', 'I']) => parse_size(&format!("{text}B"))?,
@@ -90,4 +90,34 @@ pub(super) fn resolve(layer: &Layer) -> Result<HostConfig, Failure> {
     let region = layer.read("s3.region", "us-east-1".to_owned(), |text| Ok(text.to_owned()))?;
     host.object_store = layer.read("s3.url", None, |url| ObjectStore::new(url, &region).map(Some))?;
     Ok(host)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn thousandths(text: &str) -> Result<u64, String> {
+        parse_amount(CPU, text).map(|it| it.amount)
+    }
+
+    #[test]
+    fn a_number_of_cpus_of_any_magnitude_is_read_exactly() {
+        for amount in (0..u64::BITS).flat_map(|bits| [(1 << bits) - 1, 1 << bits, (1 << bits) + 1]) {
+            for text in [shown(CPU, amount), format!("{amount}m")] {
+                assert_eq!(thousandths(&text), Ok(amount), "{text}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_number_of_cpus_may_be_written_as_a_float() {
+        for (text, amount) in
+            [("5e-1", 500), ("1.5E+1", 15_000), (".5", 500), ("+2", 2_000), ("0.10000000000000001", 100)]
+        {
+            assert_eq!(thousandths(text), Ok(amount), "{text}");
+        }
+        for text in ["", "0.0001", "1e-4", "0.5m", "-1", "inf", "NaN", "1e30"] {
+            assert!(thousandths(text).is_err_and(|why| why.contains("500m")), "{text}");
+        }
+    }
 }

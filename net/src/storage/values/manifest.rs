@@ -132,6 +132,11 @@ impl CheckpointFile {
         let end = manifest_end(&bytes).ok_or_else(|| CodecError("its manifest is cut short".to_owned()))?;
         let manifest = Manifest::decode(&bytes[HEAD_BYTES..end])
             .map_err(|error| CodecError(format!("its manifest: {error}")))?;
+        // Protobuf accepts a manifest without fields. Such a snapshot could have no chunk to send, and would seem to be removed.
+        if manifest.opening.is_empty() {
+            return Err(CodecError("its manifest lacks the beginning of the snapshot".to_owned()));
+        }
+
         let listed = |ListedFile { summary, freed, kept_bytes }| {
             let serials = freed.into_iter().scan(0_u64, |serial, step| {
                 *serial = serial.saturating_add(step);

@@ -398,6 +398,14 @@ impl LeaderState {
         !self.proposed.contains_key(&kind)
     }
 
+    /// Whether a change of the membership that no client asked for is in flight.
+    #[must_use]
+    pub(crate) fn is_changing_members(&self) -> bool {
+        self.proposed
+            .keys()
+            .any(|kind| matches!(kind, Purpose::Found | Purpose::LeaveJoint | Purpose::Know(_)))
+    }
+
     /// Notes that Raft has accepted a proposal. Returns an event for each missed lease that it ends.
     pub(crate) fn note_proposed(
         &mut self,

@@ -4,6 +4,7 @@ use super::Node;
 use crate::{
     command::{LogCommand, Purpose, RequestId},
     contract::{MemberAddress, Output},
+    lead::LeaderState,
     mark::{self, CodePath},
     refuse::precondition,
     state::Members,
@@ -132,7 +133,8 @@ impl Node {
     /// this log or from a follower. So the refusal is an entry as well, and whatever comes first in the log is the answer.
     ///
     /// # Errors
-    /// If this leader was elected too recently to know.
+    /// If this leader was elected too recently to know, or is making a change of its own. The client retries in both cases,
+    /// because its user can neither see nor avoid them.
     pub(super) fn command_to_propose(
         &self,
         request: Option<RequestId>,
@@ -147,6 +149,9 @@ impl Node {
             (Some(reason), _) if !answered && self.raft.is_new_leader() => {
                 mark::reach(CodePath::ChangeTooSoon);
                 Err(self.unavailable(&format!("this node was just elected ({reason})")))
+            }
+            _ if !answered && self.lead.as_ref().is_some_and(LeaderState::is_changing_members) => {
+                Err(self.unavailable("the leader is updating its record of the members"))
             }
             (Some(reason), Some(_)) => {
                 mark::reach_if(answered, CodePath::ChangeAskedAgain);
@@ -169,8 +174,7 @@ impl Node {
 
     /// Proposes to record a member's storage id, if the membership does not name its data directory yet.
     pub(super) fn record_directory(&mut self, node: NodeId, storage: StorageId) {
-        let asks =
-            |lead: &crate::lead::LeaderState| lead.is_active() && lead.can_propose(Purpose::Know(node));
+        let asks = |lead: &LeaderState| lead.is_active() && lead.can_propose(Purpose::Know(node));
         let awaited = self.state.members().is_some_and(|members| members.awaits(node, storage));
         if awaited && self.lead.as_ref().is_some_and(asks) {
             self.propose_tracked(Purpose::Know(node), LogCommand::KnowMember { node, storage });

@@ -205,6 +205,45 @@ fn a_retried_change_of_members_gets_the_first_answer() {
 }
 
 #[test]
+fn a_change_that_meets_one_of_the_leader_is_retried_and_then_made() {
+    // Each function leaves the leader with a change of its own that it cannot commit yet.
+    let records_a_directory: fn(&mut Cluster, u64, Vec<NodeId>) = |cluster, session, followers| {
+        cluster.accepted(session, [Change::Add(added(4))]);
+        cluster.cut = followers;
+        cluster.start(4, joining(4, 44));
+        cluster.run(Timing::default().heartbeat);
+    };
+    let leaves_a_joint_configuration: fn(&mut Cluster, u64, Vec<NodeId>) = |cluster, session, followers| {
+        for node in [4, 5] {
+            cluster.accepted(session, [Change::Add(added(node))]);
+            cluster.start(node, joining(node, node * 11));
+        }
+        cluster.run(Duration::from_secs(1));
+        cluster.cut = vec![NodeId(4), NodeId(5)];
+        let removed = followers.iter().map(|node| Change::Remove(node.0));
+        assert_eq!(cluster.change(session, removed.chain([Change::Promote(4), Change::Promote(5)])), None);
+    };
+
+    for begin in [records_a_directory, leaves_a_joint_configuration] {
+        let (mut cluster, session) = Cluster::began(3);
+        cluster.run(Duration::from_secs(2));
+        let leader = cluster.leader();
+        let followers = cluster.nodes.keys().copied().filter(|node| *node != leader).collect();
+        begin(&mut cluster, session, followers);
+        let raft = &cluster.nodes[&leader].raft;
+        assert!(raft.is_changing() && !raft.is_new_leader());
+
+        let early = cluster.change_as(session, 1_000_000, [Change::Add(added(6))]);
+        assert_eq!(code(early), pb::RefusalCode::Unavailable);
+
+        cluster.cut.clear();
+        cluster.run(Duration::from_secs(1));
+        let retried = cluster.change_as(session, 1_000_000, [Change::Add(added(6))]);
+        assert!(matches!(retried, Some(Reply::ChangeMembers(_))), "{retried:?}");
+    }
+}
+
+#[test]
 fn a_change_that_was_refused_stays_refused() {
     let (mut cluster, session) = Cluster::began(3);
     let leader = cluster.leader();

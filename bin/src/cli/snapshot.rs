@@ -24,7 +24,7 @@ use clap::{Args, Subcommand};
 use quorate_core::{
     contract::MemberAddress,
     limits,
-    types::{ClusterId, NodeId, StorageId},
+    types::{NodeId, StorageId},
 };
 use quorate_net::metastore::Metastore;
 use quorate_proto::v1 as pb;
@@ -326,7 +326,7 @@ impl RestoreArgs {
 
         let keys = saved.state.sizes().2;
         let from = saved.header.identity.cluster;
-        let tokens = [token.as_str(), &self.configured_token()?, ""];
+        let tokens = [token.clone(), self.configured_token()?, String::new()];
         let members = if is_meant { members } else { newest_members(members, &saved, node, &tokens) };
         require_member(&layer, &members, node)?;
 
@@ -405,7 +405,7 @@ fn require_member(layer: &Layer, members: &Members, node: NodeId) -> Result<(), 
 
 /// The voters of a backup, if the settings have the old cluster's founders, name a master that it has removed, or lack this one.
 /// Otherwise those of the settings. `tokens` are the cluster tokens that the old cluster may have had.
-fn newest_members(configured: Members, saved: &Saved, node: NodeId, tokens: &[&str]) -> Members {
+fn newest_members(configured: Members, saved: &Saved, node: NodeId, tokens: &[String]) -> Members {
     let records = saved.state.members().into_iter().flat_map(|members| members.iter());
     let voters: Members = records
         .filter(|(_, it)| it.part() == pb::MemberPart::Voter)
@@ -432,10 +432,8 @@ fn newest_members(configured: Members, saved: &Saved, node: NodeId, tokens: &[&s
     let are_of_predecessor = saved.state.index().0 >= limits::INHERITED_INDEXES
         && configured.keys().ne(voters.keys())
         && configured.iter().any(|(id, address)| voters.get(id) == Some(address));
-    let has_changed = saved.state.members().is_some_and(|members| members.record().changes > 0);
     let are_outdated = are_founders
         || are_of_predecessor
-        || (has_changed && may_be_founders(&configured, &voters, saved.header.identity.cluster, tokens))
         || match configured.get(&node) {
             Some(own) => name_removed && voters.get(&node) == Some(own),
             None => voters.contains_key(&node),
@@ -450,57 +448,12 @@ fn newest_members(configured: Members, saved: &Saved, node: NodeId, tokens: &[&s
     taken.clone()
 }
 
-/// Whether the configured members may have founded the cluster with a token that the settings no longer have. The masters
-/// that joined them take the voters of the backup, so the founders must too, or the restore makes two clusters.
-fn may_be_founders(configured: &Members, voters: &Members, cluster: ClusterId, tokens: &[&str]) -> bool {
-    let are_voters = configured.iter().all(|(id, address)| voters.get(id) == Some(address));
-    if !are_voters || tokens.iter().all(|token| token.is_empty()) {
-        return false;
-    }
-
-    // If other voters founded the cluster with one of the tokens, the operator has chosen these members on purpose.
-    let mut subsets = (1..1_usize << voters.len().min(limits::VOTERS)).map(|bits| {
-        let chosen = voters.iter().zip(0..limits::VOTERS).filter(|(_, place)| bits >> place & 1 == 1);
-        Members::from_iter(chosen.map(|((id, address), _)| (*id, address.clone())))
-    });
-    !subsets.any(|founders| tokens.iter().any(|it| identity::cluster_id(&founders, it) == cluster))
-}
-
 impl From<RestoreError> for Failure {
     fn from(error: RestoreError) -> Self {
         match error {
             RestoreError::Open(error) => error.into(),
             RestoreError::NotEmpty { .. } | RestoreError::Write(_) | RestoreError::Inherit(_) => {
                 Self::refused(error.to_string())
-            }
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn members(ids: &[u64]) -> Members {
-        let address = |id| MemberAddress { peer: format!("host-{id}:1"), client: format!("host-{id}:2") };
-        ids.iter().map(|id| (NodeId(*id), address(id))).collect()
-    }
-
-    #[test]
-    fn only_a_replaced_token_hides_the_founders() {
-        let voters = members(&[1, 2, 3, 4, 5]);
-
-        for founders in [&[1][..], &[2, 4], &[1, 2, 3], &[1, 2, 3, 4]].map(members) {
-            let cluster = identity::cluster_id(&founders, "first");
-            assert!(may_be_founders(&founders, &voters, cluster, &["second", ""]), "{founders:?}");
-
-            for (why, configured, tokens) in [
-                ("a smaller cluster", members(&[5]), ["first", ""]),
-                ("a smaller cluster with a new token in a flag", members(&[5]), ["second", "first"]),
-                ("another site", members(&[6, 7, 8]), ["second", ""]),
-                ("no custom token", members(&[5]), ["", ""]),
-            ] {
-                assert!(!may_be_founders(&configured, &voters, cluster, &tokens), "{why}: {founders:?}");
             }
         }
     }

@@ -2,12 +2,14 @@
 
 import base64
 import json
+import os
 import pathlib
 import re
 import shutil
 import subprocess
 import sys
 import time
+from unittest import mock
 
 import pytest
 from cryptography import x509
@@ -301,3 +303,36 @@ def test_a_restore_in_place_puts_all_masters_into_one_cluster(cluster, new_token
         return json.loads(cluster(f"-o json snapshot restore backup --config {machine}/server.toml {new_token}"))
 
     assert restore("one")["cluster"] == restore("two")["cluster"]
+
+
+@pytest.mark.parametrize("new_token", ["", "second"])
+def test_masters_that_disagree_about_a_restore_never_serve_two_clusters(cluster, new_token):
+    with mock.patch.dict(os.environ, QUORATE_CLUSTER_TOKEN="first"):
+        cluster.init()
+    for machine in ("two", "three"):
+        cluster.join(cluster.token("master"), machine)
+    cluster("snapshot save backup")
+    cluster.stop()
+    os.environ["QUORATE_CLUSTER_TOKEN"] = new_token
+
+    def restore(flags):
+        for machine in cluster.ports:
+            shutil.rmtree(f"{machine}/server")
+            cluster(f"snapshot restore backup --config {machine}/server.toml {flags}")
+        return [cluster.spawn(PROGRAM, "server", "--config", f"{it}/server.toml") for it in cluster.ports]
+
+    # Without the old token, the first master takes its settings to mean a cluster of one. The others are a majority of theirs.
+    masters = restore("")
+    for joined in masters[1:]:
+        wait_until("it names the missing master", lambda it=joined: "not heard of: nodes 1 for_s=" in it.output())
+    cluster("kv put key value")
+    for machine in ("two", "three"):
+        write = cluster.tries(f"--endpoints 127.0.0.1:{cluster.ports[machine]} --timeout 1s kv put key other")
+        assert write.returncode == 3, write.stderr
+
+    for master in masters:
+        master.kill()
+    members = ",".join(f"{n}=127.0.0.1:{it + 1}/127.0.0.1:{it}" for n, it in enumerate(cluster.ports.values(), 1))
+    restore(f"--members {members}")
+    for port in cluster.ports.values():
+        cluster(f"--endpoints 127.0.0.1:{port} kv put key value")

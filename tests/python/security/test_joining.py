@@ -321,7 +321,7 @@ def test_masters_that_disagree_about_a_restore_never_serve_two_clusters(cluster,
             cluster(f"snapshot restore backup --config {machine}/server.toml {flags}")
         return [cluster.spawn(PROGRAM, "server", "--config", f"{it}/server.toml") for it in cluster.ports]
 
-    # Without the old token, the first master takes its settings to mean a cluster of one. The others are a majority of theirs.
+    # Without the old token, the first master restores a cluster of one. The other two are a majority of their own.
     masters = restore("")
     for joined in masters[1:]:
         wait_until("it names the missing master", lambda it=joined: "not heard of: nodes 1 for_s=" in it.output())

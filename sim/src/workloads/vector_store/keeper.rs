@@ -281,6 +281,12 @@ impl Keeper {
         // A node that the tenant has left may have yet to confirm its releases.
         let holding = list.nodes.iter().filter(|node| node.serving > 0).count();
         let is_bounded = !world.temper.has_tenant || holding <= TENANT_NODES as usize;
+        // Such a node also serves each replica until its replacement is loaded, and no load need be running between two
+        // steps of that move. A move that never ends misses the deadline of the run.
+        if !is_bounded && (list.is_changing || list.lacking > 0) {
+            return;
+        }
+
         context.ledger.check(Invariant::MemoryKept, is_bounded, || {
             format!("the tenant has {TENANT_NODES} query nodes: {list:?}")
         });
